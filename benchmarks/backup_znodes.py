@@ -22,8 +22,8 @@ import yaml
 from benchmarks import backups, measure, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
-from runbook.operations.backup.znode_tree import SavedZnode, ZnodeTree, parsed
-from runbook.operations.backup.znodes import ENTRY
+from runbook.operations.backup.znodes.part import ENTRY
+from runbook.operations.backup.znodes.tree import SavedZnode, ZnodeTree, parsed
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.client import four_letter_word
 from tests import zookeeper_daemon

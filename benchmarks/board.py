@@ -33,7 +33,7 @@ from runbook.board.state import MarathonState, MesosState, decode_state
 from runbook.concurrency import poll
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 from runbook.site import Site
 
 ROUNDS = 5

@@ -21,7 +21,7 @@ import pandas as pd
 
 from benchmarks import report
 from benchmarks.report import Sheet
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 from runbook.services.mesos.tables import frameworks_table, resources_table, slaves_table, tasks_table
 
 RECORDED = Path(__file__).parent.parent / "tests" / "payloads" / "mesos-0.28.0" / "one-node" / "master_state.json"

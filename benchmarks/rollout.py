@@ -33,8 +33,8 @@ from benchmarks.tools import all_tools
 from benchmarks.tracing import HostWork, traced
 from rehearsal.directory import site_file
 from runbook.records import journal
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Step
 from runbook.rollout.notebooks import notebooks_in
 from runbook.steps import Absent, Directory, File, Service
 from runbook.views import svg

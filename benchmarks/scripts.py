@@ -7,9 +7,9 @@ import json
 from benchmarks.fleet import VERSION, BenchmarkError, Fleet
 from benchmarks.workload import steps_of
 from runbook.hashing import sha256
+from runbook.remote.engine.step import Step
 from runbook.remote.queries import probe_pieces
-from runbook.remote.shell import Piece, compose, quote
-from runbook.remote.step import Step
+from runbook.remote.ssh.shell import Piece, compose, quote
 from runbook.steps import File, Package, Service
 
 MARKER = "runbook-benchmark"

@@ -8,8 +8,10 @@ from typing import Any
 from paramiko import Channel
 
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
-from runbook.remote import hosts, session
-from runbook.remote.step import Step, state_path
+from runbook.remote import hosts
+from runbook.remote.engine.step import Step
+from runbook.remote.ssh import session
+from runbook.remote.ssh.state_directory import state_path
 from runbook.steps import File, Package, Service
 
 

@@ -30,7 +30,7 @@ import runbook.services
 import runbook.steps
 from docs import versions
 from runbook import cli
-from runbook.remote.step import Step
+from runbook.remote.engine.step import Step
 from runbook.site import schema, values
 
 ROOT = Path(__file__).parents[1]

@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     from runbook.remote.checks import CheckResult as CheckResult
     from runbook.remote.checks import Precondition as Precondition
     from runbook.remote.diff import Differences as Differences
-    from runbook.remote.gate_request import GateRequest as GateRequest
+    from runbook.remote.engine.step import Change as Change
+    from runbook.remote.engine.step import StateStep as StateStep
+    from runbook.remote.engine.step import Step as Step
+    from runbook.remote.gates.request import GateRequest as GateRequest
     from runbook.remote.hosts import Hosts as Hosts
     from runbook.remote.modes import Mode as Mode
     from runbook.remote.results import ApplyResult as ApplyResult
-    from runbook.remote.shell import facts as facts
-    from runbook.remote.shell import quote as quote
-    from runbook.remote.step import Change as Change
-    from runbook.remote.step import StateStep as StateStep
-    from runbook.remote.step import Step as Step
+    from runbook.remote.ssh.shell import facts as facts
+    from runbook.remote.ssh.shell import quote as quote
     from runbook.secrets import SecretReference as SecretReference
     from runbook.site import Site as Site
     from runbook.site.arguments import HostNames as HostNames
@@ -58,12 +58,12 @@ _PUBLIC = {
     "remote.changing": ("begin_change",),
     "remote.checks": ("CheckOutcome", "CheckResult", "Precondition"),
     "remote.diff": ("Differences",),
-    "remote.gate_request": ("GateRequest",),
+    "remote.gates.request": ("GateRequest",),
     "remote.hosts": ("Hosts",),
     "remote.modes": ("Mode",),
     "remote.results": ("ApplyResult",),
-    "remote.shell": ("facts", "quote"),
-    "remote.step": ("Change", "StateStep", "Step"),
+    "remote.ssh.shell": ("facts", "quote"),
+    "remote.engine.step": ("Change", "StateStep", "Step"),
     "secrets": ("SecretReference",),
     "site": ("Site",),
     "site.arguments": ("HostNames", "OperationArguments"),

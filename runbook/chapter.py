@@ -46,17 +46,18 @@ from runbook.records import record
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
-from runbook.remote import changing, routes
+from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.choices import Choices
+from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.readings import readings
 from runbook.remote.results import ApplyResult
+from runbook.remote.ssh import routes
 from runbook.rollout import outline
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.secrets import redact
 from runbook.site import HostParameters, Role, Site

@@ -20,8 +20,8 @@ from xdist.scheduler import LoadFileScheduling
 from runbook import events
 from runbook.chapter import Chapter
 from runbook.records import record
-from runbook.remote import routes, session
-from runbook.remote.shell import Piece
+from runbook.remote.ssh import routes, session
+from runbook.remote.ssh.shell import Piece
 from runbook.rollout.startup import skip_iri_grammar
 
 ON_NODES = re.compile(r"tests/(lab/|browser/\w+_nodes\.py)")

@@ -17,13 +17,13 @@ import pytest
 import yaml
 from sshserver import Load, SshServer
 
-from runbook.remote import session
-from runbook.remote.connection import connect
 from runbook.remote.hosts import Hosts
-from runbook.remote.login import Login
 from runbook.remote.modes import Mode
-from runbook.remote.session import SshSession
-from runbook.remote.shell import Frame, Piece, TranscriptReader
+from runbook.remote.ssh import session
+from runbook.remote.ssh.connection import connect
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import Frame, Piece, TranscriptReader
 from runbook.site import HostParameters, Site
 
 
@@ -166,9 +166,9 @@ def connect_late(deadline: float, monkeypatch: pytest.MonkeyPatch) -> None:
             time.sleep(0.05)
         return connection
 
-    monkeypatch.setattr("runbook.remote.session.connect", slowly)
+    monkeypatch.setattr("runbook.remote.ssh.session.connect", slowly)
 
 
 def keep_state_at_home(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let scripts stage, lock and back up in the directory in which they run."""
-    monkeypatch.setattr("runbook.remote.step.STATE_DIR", "state")
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", "state")

@@ -1,9 +1,9 @@
 """Names and calls of earlier releases. New code uses none of this; each use warns and names its successor.
 
 This module has the hooks by which the rest of the package refers to this one, and loads no adapter until one is used.
-`names` lists every old name. `mesos`, `marathon`, `docker`, `registry`, `store`, `errors` and `lab` adapt those whose
-successors differ in more than the name. `site` keeps lookups in a `Site` working.
-`records`, `locks` and `checkout` deal with files of earlier releases.
+`modules` lists every old path, which is an alias and does not warn. `names` lists every old name. `mesos`, `marathon`,
+`docker`, `registry`, `steps`, `store`, `errors` and `lab` adapt those whose successors differ in more than the name.
+`site` keeps lookups in a `Site` working. `records`, `locks` and `checkout` deal with files of earlier releases.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from os import PathLike
 from types import ModuleType
 from typing import Any, TypeVar
 
+from runbook._released import modules
 from runbook._released.names import MEMBERS, NAMES
 
 Kind = TypeVar("Kind", bound=type)
@@ -49,6 +50,13 @@ def _find(module: str, name: str) -> Any:
 def released_names(module: str) -> None:
     """Let a module find the names that it once had. Type checkers do not see them, so new code cannot use them."""
     vars(sys.modules[module])["__getattr__"] = partial(_find, module)
+
+
+def released_modules(package: str) -> None:
+    """Let the modules that were once in a package, or had its path, be imported as before."""
+    if modules.MovedModules not in sys.meta_path:
+        sys.meta_path.append(modules.MovedModules)
+    vars(sys.modules[package])["__getattr__"] = partial(modules.attribute, package)
 
 
 def released_function(module: str) -> None:

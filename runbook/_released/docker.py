@@ -6,10 +6,10 @@ import warnings
 from collections.abc import Sequence
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import quote
-from runbook.remote.step import Step
+from runbook.remote.ssh.shell import quote
 from runbook.services.docker.steps import apply_with_restarts
 
 

@@ -14,8 +14,8 @@ import pandas as pd
 from runbook._released.tables import table, widened
 from runbook.errors import ServiceError
 from runbook.secrets import Secret
-from runbook.services.common.http import Timeouts
-from runbook.services.common.protection import Protection
+from runbook.services.common.daemon.protection import Protection
+from runbook.services.common.http.client import Timeouts
 from runbook.services.common.typed_table import TIME
 from runbook.services.marathon import apps, deployments, tables
 from runbook.services.marathon.apps import App, AppDifference, app_id

@@ -14,7 +14,7 @@ from runbook._released.marathon import basic
 from runbook._released.tables import table, widened
 from runbook.errors import NoLeader, RunbookError
 from runbook.findings import Severity
-from runbook.services.common.http import Timeouts
+from runbook.services.common.http.client import Timeouts
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import SPAN, TIME
 from runbook.services.mesos import tables

@@ -8,6 +8,7 @@ from __future__ import annotations
 _DOCKER, _MARATHON, _MESOS, _MYSQL, _REGISTRY = (
     f"runbook.services.{name}" for name in ("docker", "marathon", "mesos", "mysql", "registry")
 )
+_STATE_DIRECTORY = "runbook.remote.ssh.state_directory"
 
 
 def _moved(module: str, names: str) -> dict[str, str]:
@@ -26,13 +27,15 @@ NAMES: dict[str, dict[str, str]] = {
         "status": "rehearsal.cluster:status by .lab:status",
         "up": "rehearsal.cluster:up by .lab:up",
     },
-    "runbook.remote.hosts": {"Session": "runbook.remote.session:SshSession"},
-    "runbook.remote.session": {"Session": "runbook.remote.session:SshSession"},
-    "runbook.remote.shell": {"Reader": "runbook.remote.shell:TranscriptReader"},
+    "runbook.remote.engine.step": _moved(_STATE_DIRECTORY, "FSYNC STATE_DIR artifact_path state_path"),
+    "runbook.remote.hosts": {"Session": "runbook.remote.ssh.session:SshSession"},
+    "runbook.remote.ssh.session": {"Session": "runbook.remote.ssh.session:SshSession"},
+    "runbook.remote.ssh.shell": {"Reader": "runbook.remote.ssh.shell:TranscriptReader"},
     "runbook.remote.steps": {
         **_moved("runbook.hashing", "sha256"),
         **_moved("runbook.remote.diff", "before_after unified_diff"),
-        **_moved("runbook.remote.step", "ANYTHING STATE_DIR Change Step Upload artifact_path"),
+        **_moved("runbook.remote.engine.step", "ANYTHING Change Step"),
+        **_moved(_STATE_DIRECTORY, "STATE_DIR Upload artifact_path"),
         **_moved("runbook.steps.command", "Command"),
         **_moved("runbook.steps.files", "CONTENT_CAP Absent Directory EditedFile File Lines put_away"),
         **_moved("runbook.steps.packages", "Package Rpm"),

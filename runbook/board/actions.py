@@ -13,7 +13,7 @@ from typing import Any
 from runbook.concurrency import poll
 from runbook.errors import AppLocked, StepFailed
 from runbook.events import emit
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.services.marathon.app_data import AppTransition, guarded
 from runbook.services.marathon.apps import App, app_id
 from runbook.services.marathon.client import AppChange, Marathon

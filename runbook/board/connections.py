@@ -9,7 +9,7 @@ from typing import Any, cast
 from runbook.board import readers
 from runbook.board.sources import Source
 from runbook.board.state import MarathonEvent, MesosState
-from runbook.remote import routes
+from runbook.remote.ssh import routes
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import masters_of
 from runbook.site import Site

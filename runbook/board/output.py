@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
-from runbook.remote.shell import decoded, facts, quote
+from runbook.remote.ssh.shell import decoded, facts, quote
 from runbook.secrets import mask
 from runbook.services.docker.client import failure
 from runbook.services.mesos.flags import SLAVE, directories

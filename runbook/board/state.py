@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from runbook.errors import RunbookError, UnexpectedAnswer
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
 from runbook.services.overview.daemon_states import slave_state

@@ -13,7 +13,7 @@ import click
 from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table
 
 if TYPE_CHECKING:
-    from runbook.export.report import ExportReport
+    from runbook.export.report.result import ExportReport
     from runbook.export.run import Target
 
 _sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True, type=click.Path(path_type=Path))
@@ -75,7 +75,8 @@ def _export(
 ) -> None:
     import msgspec
 
-    from runbook.export import run, sources
+    from runbook.export import run
+    from runbook.export.reading import sources
 
     gc.disable()  # the ledgers are a million small objects, none of which is garbage
     try:
@@ -92,7 +93,7 @@ def _export(
 
 
 def _print_report(report: ExportReport, target: Target, to: Path, details: bool) -> None:
-    from runbook.export import overview
+    from runbook.export.report import overview
 
     echo("\n".join(report.text() if details else overview.lines(report)))
     echo(f"report on every field: {to / 'report.html'}")
@@ -135,7 +136,7 @@ def compare(
     from rich.text import Text
 
     from runbook.export import compare as probes
-    from runbook.export import sources
+    from runbook.export.reading import sources
 
     content = sources.read(paths, identities=identities)
     pairs = probes.compare(content, new, old, urls, bodies=not status_only)

@@ -208,7 +208,7 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     from runbook.fleet import FleetRun, run
     from runbook.fleet.order import FleetAccess
     from runbook.fleet.reviewed import FleetPlan, as_rollout
-    from runbook.rollout import last_plan
+    from runbook.rollout.approvals import last_plan
 
     given = _given(ctx)
     outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)

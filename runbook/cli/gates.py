@@ -57,8 +57,8 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
         raise click.UsageError("--plan approves only what the plan showed, --yes everything: remove one of them")
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
-    from runbook.rollout import last_plan
-    from runbook.rollout.reviewed_plan import ReviewedPlan
+    from runbook.rollout.approvals import last_plan
+    from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 
     plan = ReviewedPlan.of(record_to_follow(reference, options.get("outputs")))
     if reference == last_plan.LAST:

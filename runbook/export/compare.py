@@ -16,9 +16,9 @@ from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.export.decisions import Decisions
 from runbook.export.model import Deployable, HealthProbe
 from runbook.export.plan import read_workload
-from runbook.export.sources import SourceContent, SourceItem
-from runbook.remote.routes import open_connection
-from runbook.services.common.http import Endpoint, Timeouts
+from runbook.export.reading.sources import SourceContent, SourceItem
+from runbook.remote.ssh.routes import open_connection
+from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.site.errors import did_you_mean

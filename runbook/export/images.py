@@ -12,7 +12,7 @@ from runbook.export.causes import DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
 from runbook.export.decisions import IMAGE, AppDecisions, Decisions
 from runbook.export.ledger import Cause, Harm, Need
 from runbook.export.model import SANDBOX, Executable, has_data
-from runbook.export.sources import SourceContent
+from runbook.export.reading.sources import SourceContent
 
 NO_IMAGE = Cause("no-image", "The app has no usable image", Harm.OUTAGE, Need.DECISION)
 BASE_IMAGE = Cause("base-image", "The base image may lack programs or files of the slaves", Harm.OUTAGE)

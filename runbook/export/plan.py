@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import ParameterError, Problem
-from runbook.export import balancers, images, known_secrets, mentions
-from runbook.export.apps import read_app
+from runbook.export import images, mentions
 from runbook.export.causes import (
     BALANCER,
     DETAIL,
@@ -23,15 +22,17 @@ from runbook.export.causes import (
 )
 from runbook.export.decisions import FILE, LONGEST_NAME, AppDecisions, CommonDecisions, Decisions
 from runbook.export.ledger import Cause, Cursor, Harm, Need
-from runbook.export.listening import PortFinder
 from runbook.export.model import (
     Deployable,
     Sourced,
     has_data,
 )
-from runbook.export.pods import read_pod
-from runbook.export.reading import DefinitionReader
-from runbook.export.sources import SourceContent, SourceItem
+from runbook.export.reading import balancers, known_secrets
+from runbook.export.reading.apps import read_app
+from runbook.export.reading.common import DefinitionReader
+from runbook.export.reading.listening import PortFinder
+from runbook.export.reading.pods import read_pod
+from runbook.export.reading.sources import SourceContent, SourceItem
 from runbook.site.app_files import resolved
 from runbook.site.errors import did_you_mean
 

@@ -8,11 +8,15 @@ from typing import Literal
 
 import msgspec
 
-from runbook.export import acceptance, compose, decisions, directory, kubernetes, report, secret_script
+from runbook.export import decisions, directory, secret_script
+from runbook.export.compose import writer as compose
 from runbook.export.decisions import Decisions
+from runbook.export.kubernetes import writer as kubernetes
 from runbook.export.plan import ExportPlan, plan
-from runbook.export.report import ExportReport
-from runbook.export.sources import SourceContent
+from runbook.export.reading.sources import SourceContent
+from runbook.export.report import acceptance
+from runbook.export.report import result as report
+from runbook.export.report.result import ExportReport
 from runbook.wording import first
 
 Target = Literal["kubernetes", "compose"]

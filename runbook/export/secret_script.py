@@ -7,7 +7,7 @@ from pathlib import Path
 
 import jinja2
 
-from runbook.export import compose
+from runbook.export.compose import writer as compose
 from runbook.export.model import SecretKey
 from runbook.export.plan import ExportPlan, PlannedApp
 

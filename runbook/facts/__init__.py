@@ -5,7 +5,7 @@
         case Missing(): ...
         case Unknown(cause): ...
 
-There is one module for each subject. This package knows nothing of SSH: `runbook.remote.fetching` runs its scripts.
+There is one module for each subject. This package knows nothing of SSH: `remote.engine.fetching` runs its scripts.
 Facts may contain secrets. They stay in memory, and their `repr` leaves out what may be one.
 """
 

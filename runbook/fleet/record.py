@@ -22,7 +22,7 @@ from runbook.hashing import sha256
 from runbook.records import files, journal, record
 from runbook.records.journal import MALFORMED, Entry, Fault
 from runbook.records.record import REPORT
-from runbook.rollout import last_plan
+from runbook.rollout.approvals import last_plan
 from runbook.secrets import redact_data
 
 FORMAT = 2

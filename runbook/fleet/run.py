@@ -28,7 +28,7 @@ from runbook.fleet.reviewed import FleetPlan
 from runbook.fleet.transfer import RecordStore
 from runbook.interactive import operator
 from runbook.records import record
-from runbook.rollout import terminal
+from runbook.rollout.approvals import terminal
 from runbook.site import Site
 from runbook.wording import first
 

@@ -33,9 +33,10 @@ from runbook.fleet.transfer import RecordStore
 from runbook.paths import upwards
 from runbook.records import closing, files, record, signatures, templates
 from runbook.records.history import History
-from runbook.rollout import fork_server, own_code, start
+from runbook.rollout import own_code, start
+from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
+from runbook.rollout.kernels import fork_server
 from runbook.rollout.request import FleetMark, RolloutRequest
-from runbook.rollout.reviewed_plan import ReviewedPlan
 from runbook.secrets import mask, redact, redact_data
 from runbook.site import Site
 
@@ -43,7 +44,7 @@ LOG = "last.log"
 """The file beside a site's records with what its last rollout printed."""
 PRELOADED = (
     "runbook.rollout.run",
-    "runbook.rollout.execution",
+    "runbook.rollout.kernels.execution",
     "runbook.records.report",
     "runbook.records.results",
     "runbook.remote.hosts",

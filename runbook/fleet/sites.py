@@ -13,9 +13,10 @@ from runbook.errors import ParameterError, Problem
 from runbook.fleet.order import QUESTIONS, FleetOrder, FleetSite
 from runbook.hashing import sha256
 from runbook.paths import upwards
-from runbook.rollout import lock_files, notebooks
+from runbook.rollout import notebooks
+from runbook.rollout.locks import lock_files
 from runbook.rollout.notebooks import Notebook
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming.scope import Scope
 from runbook.site import Role, Site
 from runbook.workspace.layout import is_example
 

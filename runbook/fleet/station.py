@@ -26,7 +26,7 @@ from runbook.hashing import sha256
 from runbook.paths import upwards
 from runbook.records import files, journal
 from runbook.records.process import machine
-from runbook.rollout.fork_server import ForkServer, Kernel
+from runbook.rollout.kernels.fork_server import ForkServer, Kernel
 
 PROGRAM = "runbook.fleet.site_process"
 WATCH = 1.0

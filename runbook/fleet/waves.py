@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass
 
 from runbook.fleet.order import FleetOrder, refusal
-from runbook.remote.targets import Limit
+from runbook.remote.engine.targets import Limit
 from runbook.wording import plural
 
 REST = "rest"

@@ -9,8 +9,9 @@ from typing import Annotated
 import pandas as pd
 
 from runbook.chapter import Chapter, section
-from runbook.export import run, sources
-from runbook.export.report import ExportReport
+from runbook.export import run
+from runbook.export.reading import sources
+from runbook.export.report.result import ExportReport
 from runbook.site.arguments import OperationArguments, one_of
 from runbook.views.tables import Table
 from runbook.wording import first

@@ -15,12 +15,12 @@ import pandas as pd
 from runbook.concurrency import run_concurrently
 from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
 from runbook.operations.arguments import Validation
-from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.connection import connect
-from runbook.remote.gate_request import GateRequest
-from runbook.remote.login import Login
-from runbook.services.common.addresses import ip_of
+from runbook.remote.gates.request import GateRequest
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.connection import connect
+from runbook.remote.ssh.login import Login
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.host_names import host_names

@@ -11,8 +11,8 @@ import pandas as pd
 from runbook.chapter import Chapter, ChapterT
 from runbook.records.results import StepTable
 from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.gate_request import GateRequest
-from runbook.remote.gates import Plan
+from runbook.remote.gates.approval import Plan
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.checks import Instances

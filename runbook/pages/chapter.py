@@ -19,8 +19,8 @@ from runbook.pages.workers import Throttle
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.steps import api

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from runbook.errors import RunbookError
     from runbook.pages.session import ActionRun
     from runbook.records.summary import Summary
-    from runbook.remote.gate_request import GateRequest
+    from runbook.remote.gates.request import GateRequest
     from runbook.remote.modes import Mode
     from runbook.site import Site
 

@@ -12,7 +12,7 @@ from runbook.pages import markup
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.pages.widgets import button, row, set_visible
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 
 
 class SessionPanel:

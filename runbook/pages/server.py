@@ -34,8 +34,9 @@ from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.paths import upwards
 from runbook.remote.modes import Mode
-from runbook.rollout import jupyter_environment, signals
-from runbook.rollout.kernelspecs import OwnPython
+from runbook.rollout import signals
+from runbook.rollout.kernels import jupyter_environment
+from runbook.rollout.kernels.kernelspecs import OwnPython
 from runbook.secrets import redact, register
 from runbook.site import Site
 

@@ -21,7 +21,7 @@ from runbook.concurrency import poll
 from runbook.errors import RecordError, SigningError
 from runbook.events import emit, emit_progress
 from runbook.records import files, journal
-from runbook.remote.gate_request import GateAnswer, GateRequest
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.signing import keys
 from runbook.signing.allowed_signers import AllowedSigners, matches
 from runbook.signing.envelope import Envelope, EnvelopeSignature

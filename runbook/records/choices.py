@@ -1,11 +1,11 @@
-"""The choices of a record (`runbook.remote.choices`), also of one that was written before the event `chosen`."""
+"""The choices of a record (`runbook.remote.engine.choices`), also of one that was written before the event `chosen`."""
 
 from __future__ import annotations
 
 import re
 
 from runbook.records.history import History
-from runbook.remote.choices import BACKUP, of_step
+from runbook.remote.engine.choices import BACKUP, of_step
 
 # Earlier releases stated their choices only in these sentences.
 _BACKUP = re.compile(r"backup (\S+), from .* UTC: the needed files are intact")

@@ -125,7 +125,7 @@ class History:
 
     `inputs` describes how the rollout was started: `INPUTS` and `FURTHER_INPUTS`.
     `stored` contains values that chapters need again if they are resumed, by the number of the chapter and their name.
-    `choices` has what the rollout resolved (`runbook.remote.choices`), or took from its plan, by the same keys.
+    `choices` has what the rollout resolved (`runbook.remote.engine.choices`), or took from its plan, by the same keys.
     """
 
     opened: Entry = field(default_factory=dict)

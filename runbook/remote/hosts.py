@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
-from importlib import import_module
 from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
@@ -20,26 +19,26 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachabl
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.paths import RECORD_VARIABLE
-from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.choices import Choices
-from runbook.remote.connection import OPENING, Gateway
-from runbook.remote.engine import HostRun
-from runbook.remote.fetching import host_facts
-from runbook.remote.gates import Approval
-from runbook.remote.guarding import CallGuards, DaemonRules
-from runbook.remote.login import Login
+from runbook.remote.engine.choices import Choices
+from runbook.remote.engine.fetching import host_facts
+from runbook.remote.engine.guarding import CallGuards, rules_of
+from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.step import Step
+from runbook.remote.engine.targets import NOT_SELECTED, Targets
+from runbook.remote.engine.waves import Waves, foresee
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.read_ahead import Reads, take_readings
 from runbook.remote.readings import readings
 from runbook.remote.results import BAD, ApplyResult
-from runbook.remote.session import SshSession
-from runbook.remote.shell import Piece, question, quote
-from runbook.remote.step import Step
-from runbook.remote.targets import NOT_SELECTED, Targets
-from runbook.remote.waves import Waves, foresee
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.connection import OPENING, Gateway
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import Piece, question, quote
 from runbook.secrets import mask
-from runbook.site import HostParameters, Role, Site
+from runbook.site import HostParameters, Site
 from runbook.wording import first, plural
 
 T = TypeVar("T")
@@ -293,18 +292,13 @@ class Hosts:
 
     def _probed(self, steps: Steps, name: str, deadline: float) -> tuple[list[HostRun], CallGuards]:
         """Begin a call: probe and plan on all hosts. Verify changes nothing and shows no gate, so it adds no guards."""
-        runs, guards = self._runs(steps, deadline), CallGuards(self.site, self._daemon_rules)
+        runs, guards = self._runs(steps, deadline), CallGuards(self.site, partial(rules_of, self))
         if self.mode is not Mode.VERIFY:
             for host, run in zip(self.members, runs, strict=True):
                 run.with_guards = partial(guards.guarded, host)
         _announce(name, self.mode, runs)
         _look(runs)
         return runs, guards
-
-    def _daemon_rules(self, role: Role) -> DaemonRules:
-        # The services are a layer above. They are loaded on use: no caller must have to register them to be safe.
-        rules: DaemonRules = import_module("runbook.services.guarding.daemons").rules_of(self, role)
-        return rules
 
     def _roll(self, steps: Steps, probed: Sequence[HostRun], turns: _Turns, name: str, deadline: float) -> ApplyResult:
         runs, waves = {run.host: run for run in probed}, self._waves(steps)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from enum import StrEnum
 
 from runbook.errors import RunbookError, TunnelFailed
-from runbook.remote.routes import open_connection
+from runbook.remote.ssh.routes import open_connection
 
 
 class Presence(StrEnum):

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from runbook.remote.hosts import Output
-from runbook.remote.shell import facts, quote, shared, shared_value
+from runbook.remote.ssh.shell import facts, quote, shared, shared_value
 from runbook.secrets import mask
 
 DOCKER_INFO = shared("timeout 30 docker info 2>/dev/null")

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.hashing import sha256
-from runbook.remote.shell import SHARED, Piece, question
+from runbook.remote.ssh.shell import SHARED, Piece, question
 
 _PLAIN = re.compile(r"[\w./@:+-]+", re.ASCII)
 """Subjects that need no quotes, and that programs print as they are. Others are left to their probes."""

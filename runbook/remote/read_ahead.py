@@ -10,11 +10,11 @@ from functools import partial
 from runbook.errors import HostUnreachable, RunbookError
 from runbook.facts.fact import AnyFact, Fact, FactUnknown
 from runbook.facts.host import HostFacts
-from runbook.remote.fetching import PendingFacts, fetch
+from runbook.remote.engine.fetching import PendingFacts, fetch
+from runbook.remote.engine.step import Step
 from runbook.remote.queries import Queries, probe_pieces
 from runbook.remote.readings import ScriptReading, readings
-from runbook.remote.session import SshSession
-from runbook.remote.step import Step
+from runbook.remote.ssh.session import SshSession
 
 DEADLINE = 60.0
 """Seconds for all scripts of a host. After that, each section reads the host itself, with its own deadline."""

@@ -14,7 +14,7 @@ from typing import Any
 from runbook.facts.fact import AnyFact, FactAnswer
 from runbook.hashing import sha256
 from runbook.remote.modes import Mode
-from runbook.remote.shell import Frame
+from runbook.remote.ssh.shell import Frame
 
 
 @dataclass(frozen=True)

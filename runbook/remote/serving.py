@@ -14,7 +14,7 @@ from runbook.concurrency import run_concurrently
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.presence import Presence
 from runbook.remote.probes import LISTENERS, listeners, values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.site import HostParameters, Site
 
 DEADLINE = 30.0

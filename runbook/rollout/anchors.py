@@ -23,9 +23,9 @@ from runbook.errors import SecretError
 from runbook.records import index, record, verification
 from runbook.records.history import History
 from runbook.remote.modes import Mode, Status
-from runbook.remote.shell import quote
-from runbook.rollout import ensemble_lock
-from runbook.rollout.lock import SiteLock
+from runbook.remote.ssh.shell import quote
+from runbook.rollout.locks import ensemble_lock
+from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 from runbook.wording import plural
 

@@ -14,9 +14,9 @@ from runbook.records import journal
 from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History, SectionHistory, expected_gates
 from runbook.records.journal import Entry
+from runbook.remote.engine.prediction import is_idle
 from runbook.remote.modes import Mode
-from runbook.remote.prediction import is_idle
-from runbook.rollout.reviewed_plan import gate_lines
+from runbook.rollout.approvals.reviewed_plan import gate_lines
 from runbook.views.tables import WIDEST
 from runbook.wording import chapter_ending
 

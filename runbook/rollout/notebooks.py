@@ -19,7 +19,8 @@ from runbook import own
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.hashing import file_sha256
 from runbook.paths import from_notebook
-from runbook.rollout import engine, loaded, outline
+from runbook.rollout import loaded, outline
+from runbook.rollout.kernels import engine
 from runbook.rollout.masking import secret_references
 from runbook.site import Role, Site
 from runbook.site.values import shortened

@@ -14,9 +14,9 @@ from runbook.records import closing, notification, record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
 from runbook.rollout import anchors, notebook_copy
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock, is_inherited
-from runbook.rollout.lock_files import holder_of
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock, is_inherited
+from runbook.rollout.locks.lock_files import holder_of
 from runbook.rollout.supervision import Supervisor
 from runbook.site import Site
 

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any, Self, TypedDict
 
 from runbook.paths import upwards
 from runbook.records.choices import choices_of
-from runbook.remote.choices import Choices
+from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode
-from runbook.rollout.approving import NOTHING, Approving
-from runbook.rollout.scope import EVERYTHING, Scope
+from runbook.rollout.approvals.approving import NOTHING, Approving
+from runbook.rollout.resuming.scope import EVERYTHING, Scope
 
 if TYPE_CHECKING:  # some import papermill, which must not delay the start of the fork server
     from rich.console import Console
 
-    from runbook.rollout.fork_server import ForkServer
-    from runbook.rollout.resuming import Resumption
-    from runbook.rollout.reviewed_plan import ReviewedPlan
+    from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
+    from runbook.rollout.kernels.fork_server import ForkServer
+    from runbook.rollout.resuming.attempts import Resumption
 
 CELL_TIMEOUT = 3600
 """Seconds for which a cell may give no sign of life (`Pulse`). Work that reports its progress may take any time."""

@@ -35,11 +35,11 @@ from runbook.records import files, journal, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
-from runbook.rollout import progress, signals, terminal
-from runbook.rollout.engine import RunbookEngine
+from runbook.rollout import progress, signals
+from runbook.rollout.approvals import terminal
 from runbook.rollout.finished import Finished as Finished
-from runbook.rollout.kernel import NotebookKernel
-from runbook.rollout.left_out import note_left_out
+from runbook.rollout.kernels.engine import RunbookEngine
+from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.masking import serialize
 from runbook.rollout.notebooks import KERNEL, Notebook
 from runbook.rollout.preparation import Preparation, prepare
@@ -47,6 +47,7 @@ from runbook.rollout.pulse import Pulse
 from runbook.rollout.recording import Recording
 from runbook.rollout.request import CELL_TIMEOUT as CELL_TIMEOUT
 from runbook.rollout.request import RolloutRequest
+from runbook.rollout.resuming.left_out import note_left_out
 from runbook.rollout.side_by_side import Lanes, independent
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data

@@ -19,8 +19,8 @@ from typing import Any, Self
 from jupyter_core.utils import ensure_event_loop
 from nbformat import NotebookNode
 
-from runbook.remote.login import Login
 from runbook.remote.modes import Mode
+from runbook.remote.ssh.login import Login
 from runbook.rollout.notebooks import Notebook
 from runbook.site import Site
 

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any
 from runbook.errors import RecordError
 from runbook.records import record
 from runbook.records.history import History
-from runbook.rollout import fork_server
+from runbook.rollout.kernels import fork_server
 from runbook.rollout.request import Options, Retried, RolloutRequest
 from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
-    from runbook.rollout.resuming import Resumption
+    from runbook.rollout.resuming.attempts import Resumption
     from runbook.rollout.run import Finished
 
 APPROVING = ("yes", "approve", "reason")
@@ -51,7 +51,7 @@ def request_to_resume(
     directory: Path, site_file: Path | None, given: Options, *, accept_changes: bool = False
 ) -> RolloutRequest:
     """Return the request that `resume` runs. Raises the errors of `Resumption.of`."""
-    from runbook.rollout.resuming import Resumption
+    from runbook.rollout.resuming.attempts import Resumption
 
     history = _history(directory)
     options = {**_inherited(history), **given, "mode": history.mode, "outputs": directory.parent}
@@ -67,7 +67,7 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
     It has the mode and options of that rollout, unless `given` overrides them, and ends by naming what is still
     unfinished. Raises RecordError if no host failed.
     """
-    from runbook.rollout import resuming
+    from runbook.rollout.resuming import attempts as resuming
 
     history = _history(directory)
     scope = resuming.failed_part(directory, history)

@@ -20,14 +20,14 @@ import msgspec
 from runbook import sockets
 from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.hashing import file_sha256
-from runbook.remote.choices import Choices
-from runbook.remote.consent import Consent
-from runbook.remote.gate_request import GateAnswer, GateRequest
+from runbook.remote.engine.choices import Choices
+from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.rollout import loaded
 from runbook.site import Site
 
 if TYPE_CHECKING:
-    from runbook.rollout.terminal import Terminal
+    from runbook.rollout.approvals.terminal import Terminal
 
 VARIABLE = "RUNBOOK_SUPERVISOR"
 """Environment variable that passes the path of the socket to the Jupyter kernels of a rollout."""

@@ -1,4 +1,4 @@
-"""Kinds of steps, one per module. Each states the desired state of one thing on a host (`runbook.remote.step.Step`).
+"""Kinds of steps, one per module. Each states the desired state of one thing on a host (`runbook.Step`).
 
 Steps need POSIX sh and coreutils on the host, and the tool that manages the thing (rpm, yum, systemctl, docker).
 """

@@ -26,13 +26,13 @@ from runbook.errors import (
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.diff import masked_diff
-from runbook.remote.gate_request import GateRequest, diff_hashes
-from runbook.remote.gates import ROUNDS, Approval, unsteady
+from runbook.remote.engine.step import Change
+from runbook.remote.engine.targets import NOT_SELECTED
+from runbook.remote.gates.approval import ROUNDS, Approval, unsteady
+from runbook.remote.gates.request import GateRequest, diff_hashes
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.step import Change
-from runbook.remote.targets import NOT_SELECTED
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming.scope import Scope
 
 Client = TypeVar("Client")
 State = TypeVar("State")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.remote.step import ANYTHING, Change, Step
+from runbook.remote.engine.step import ANYTHING, Change, Step
 from runbook.secrets import mask
 
 

@@ -23,9 +23,9 @@ from typing import Any, ClassVar
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import ABSENT, before_after, compare_values
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, LISTENERS, listeners, values
-from runbook.remote.shell import decoded, facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.shell import decoded, facts, quote
 from runbook.secrets import Secret, mask, mask_data
 from runbook.steps.container_drift import NOT_SHOWN, DockerDefaults, Pair, unrequested, variables
 from runbook.steps.container_options import can_pass, create_options, mounts

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
+from runbook.remote.engine.step import Step
 from runbook.remote.probes import values
-from runbook.remote.step import Step
 from runbook.site import Role, Site
 
 DOCKER_PACKAGES = ("docker-engine", "docker-ce", "docker-ee", "docker", "docker-latest", "docker-io", "moby-engine")

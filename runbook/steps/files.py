@@ -15,9 +15,10 @@ from pathlib import Path
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
 from runbook.remote.diff import Differences, before_after, compare_values, described, lines_of, unified_diff
+from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path
 from runbook.remote.queries import Queries, Query
-from runbook.remote.shell import Facts, facts, heredoc, quote
-from runbook.remote.step import FSYNC, Change, StateStep, Step, check_name, check_path, state_path
+from runbook.remote.ssh.shell import Facts, facts, heredoc, quote
+from runbook.remote.ssh.state_directory import FSYNC, state_path
 
 CONTENT_CAP = 256 * 1024
 """Size limit in bytes up to which a probe returns a file's content for the diff; above it, only the hash."""

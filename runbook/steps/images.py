@@ -22,12 +22,13 @@ from runbook.hashing import file_sha256, sha256
 from runbook.paths import cached_until_modified
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
 from runbook.remote.modes import Mode, Status
 from runbook.remote.queries import Queries, Query
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.shell import Facts, facts, quote, shared_value
-from runbook.remote.step import Change, Step, Upload, artifact_path
+from runbook.remote.ssh.shell import Facts, facts, quote, shared_value
+from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
 

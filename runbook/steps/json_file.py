@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from runbook.errors import StepFailed
-from runbook.remote.shell import quote
-from runbook.remote.step import Change, check_path
+from runbook.remote.engine.step import Change, check_path
+from runbook.remote.ssh.shell import quote
 from runbook.steps.files import EditedFile
 
 if TYPE_CHECKING:

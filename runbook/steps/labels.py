@@ -13,9 +13,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from runbook.remote.diff import ABSENT, Differences
+from runbook.remote.engine.step import Change, StateStep
 from runbook.remote.probes import HOST_PROCESSES, values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, StateStep
+from runbook.remote.ssh.shell import facts, quote
 
 TYPE = "svirt_sandbox_file_t"
 """The SELinux type that every container may write to, whatever its categories."""

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.engine.step import ANYTHING, Change, StateStep, check_name
 from runbook.remote.queries import Queries, Query
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import ANYTHING, Change, StateStep, Upload, artifact_path, check_name
+from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package
 from runbook.steps.saved import install_script, presence_probe, to_install, with_files

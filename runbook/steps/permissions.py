@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import Change, check_path
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
-from runbook.remote.step import Change, check_path
+from runbook.remote.ssh.shell import quote
 from runbook.steps.units import ReportOnlyStep
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from runbook.errors import StepFailed
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.steps.rpm_header import Tag, header_of
 
 if TYPE_CHECKING:

@@ -11,9 +11,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
+from runbook.remote.engine.step import ANYTHING, Change, Step
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
+from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.requirements import require_fit, requirements_probe
 from runbook.steps.rpm_header import CONFIG, GHOST, Tag, header_of

@@ -9,10 +9,10 @@ from typing import ClassVar
 from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.engine.step import Change, StateStep, check_name, check_path
 from runbook.remote.probes import HOST_PROCESSES, values
 from runbook.remote.queries import Queries, Query
-from runbook.remote.shell import Facts, facts, quote, shared, shared_value
-from runbook.remote.step import Change, StateStep, check_name, check_path
+from runbook.remote.ssh.shell import Facts, facts, quote, shared, shared_value
 from runbook.site import Role, Site
 from runbook.steps.daemons import PROGRAMS, DaemonStep, roles_of_service
 

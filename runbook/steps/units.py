@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, unified_diff
+from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path
 from runbook.remote.probes import unit_properties, values
-from runbook.remote.shell import decoded, facts, quote
-from runbook.remote.step import Change, StateStep, Step, check_name, check_path
+from runbook.remote.ssh.shell import decoded, facts, quote
 from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
 
 

@@ -9,7 +9,7 @@ import re
 from typing import TYPE_CHECKING
 
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 
 if TYPE_CHECKING:
     from runbook.site.software import Software

@@ -15,7 +15,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_outp
 from runbook import own
 from runbook.errors import ParameterError
 from runbook.records import files, journal, record
-from runbook.rollout.engine import has_parameters
+from runbook.rollout.kernels.engine import has_parameters
 from runbook.rollout.notebooks import KERNEL, needs
 from runbook.site import Site
 from runbook.workspace.state import chapters

@@ -21,7 +21,8 @@ from runbook import own, sockets
 from runbook.paths import upwards
 from runbook.records import record
 from runbook.remote.modes import Mode
-from runbook.rollout import jupyter_environment, signals
+from runbook.rollout import signals
+from runbook.rollout.kernels import jupyter_environment
 from runbook.rollout.recording import Recording
 from runbook.secrets import register
 from runbook.site import Site

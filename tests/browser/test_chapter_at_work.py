@@ -27,11 +27,11 @@ CHAPTER = '''
 
 from runbook import chapter
 from runbook.chapter import section
-from runbook.remote import step
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.ssh import state_directory
 from runbook.steps import Command, File
 
-step.STATE_DIR = "state"
+state_directory.STATE_DIR = "state"
 
 
 class Practice(chapter.Chapter):

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.browser
 SETUP = """
 import pandas as pd
 from runbook import events
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 
 emitted = []
 unsubscribe = events.subscribe(emitted.append)

@@ -17,10 +17,10 @@ from kazoo.client import KazooClient
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
 
 from runbook.errors import LockHeld, LockUnavailable
-from runbook.rollout import ensemble_lock
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
-from runbook.rollout.lock_files import read_holder
+from runbook.rollout.locks import ensemble_lock
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
+from runbook.rollout.locks.lock_files import read_holder
 from runbook.site import Site
 
 LOCK = "/runbook/lock-cluster"
@@ -34,8 +34,8 @@ import os, sys
 from dataclasses import replace
 from pathlib import Path
 from runbook.rollout import ensemble_lock
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 directory, site, machine, ensemble_lock.SESSION = Path(sys.argv[1]), sys.argv[2], sys.argv[3], float(sys.argv[4])
 os.environ["RUNBOOK_LOCKS"] = str(directory)

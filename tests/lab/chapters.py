@@ -19,7 +19,7 @@ import yaml
 from runbook.chapter import Chapter
 from runbook.concurrency import poll
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
-from runbook.remote.consent import Consent
+from runbook.remote.gates.consent import Consent
 from runbook.rollout.supervision import Terms
 from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.client import Marathon

@@ -20,11 +20,11 @@ from runbook.board.connections import sources_of
 from runbook.cli import main
 from runbook.concurrency import poll
 from runbook.errors import ForwardingForbidden
-from runbook.remote import routes
-from runbook.remote.port_forward import forward_command
 from runbook.remote.presence import Presence, listening
-from runbook.rollout import ensemble_lock
-from runbook.rollout.holder import Holder
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.port_forward import forward_command
+from runbook.rollout.locks import ensemble_lock
+from runbook.rollout.locks.holder import Holder
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site

@@ -17,16 +17,17 @@ from rehearsal import Lab
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, BecomeFailed
 from runbook.hashing import sha256
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.login import Login
 from runbook.remote.modes import Mode, Status
-from runbook.remote.relay import relay
 from runbook.remote.results import ApplyResult
-from runbook.remote.session import ConnectionLost, SshSession
-from runbook.remote.shell import Piece
-from runbook.remote.step import Step, Upload
-from runbook.remote.uploads import placing
-from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.relay import relay
+from runbook.remote.ssh.session import ConnectionLost, SshSession
+from runbook.remote.ssh.shell import Piece
+from runbook.remote.ssh.state_directory import Upload
+from runbook.remote.ssh.uploads import placing
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.site import Site
 from runbook.steps import Command, Directory, File, Package, Rpm, Service
 

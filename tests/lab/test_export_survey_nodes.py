@@ -11,8 +11,9 @@ import yaml
 
 from rehearsal import Lab
 from rehearsal.waiting import until
-from runbook.export import run, sources
+from runbook.export import run
 from runbook.export.model import ImageFacts
+from runbook.export.reading import sources
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.services.registry.client import Registry

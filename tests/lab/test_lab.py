@@ -26,9 +26,9 @@ from rehearsal import Lab, Node, Output, engine, images, keys, nodes, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.directory import LabDirectory
 from rehearsal.errors import LabError
-from runbook.remote.login import Login
-from runbook.remote.session import SshSession
-from runbook.remote.shell import Piece, quote
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import Piece, quote
 from runbook.site import Site
 
 pytestmark = pytest.mark.lab

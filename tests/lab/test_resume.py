@@ -21,7 +21,7 @@ from chapters import CHECKOUT, changed
 from rehearsal import Lab
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
-from runbook.rollout.lock_files import holder_of
+from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
 
 PROGRAM = "import signal; signal.signal(signal.SIGINT, signal.SIG_DFL); from runbook.cli import main; main()"

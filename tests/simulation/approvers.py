@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from runbook.records.approvals import SecondApproval
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 
 
 def install(patch: pytest.MonkeyPatch) -> None:

@@ -15,12 +15,12 @@ import pytest
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.errors import ForwardingForbidden, TunnelFailed
-from runbook.remote import routes
-from runbook.remote.tunnel import Tunnel
-from runbook.rollout import ensemble_lock
-from runbook.rollout.holder import Holder
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.tunnel import Tunnel
+from runbook.rollout.locks import ensemble_lock
+from runbook.rollout.locks.holder import Holder
 from runbook.rollout.recording import Recording
-from runbook.services.common.http import Answer, Endpoint
+from runbook.services.common.http.client import Answer, Endpoint
 from runbook.site import Site
 
 from . import network

@@ -19,16 +19,16 @@ from runbook import chapters
 from runbook.chapter import Chapter
 from runbook.errors import RunbookError
 from runbook.records.history import History
-from runbook.remote.choices import Choices
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.rollout import resuming
-from runbook.rollout.approving import Approving
-from runbook.rollout.interval import Span
+from runbook.remote.engine.choices import Choices
+from runbook.remote.gates.request import GateAnswer, GateRequest
+from runbook.rollout.approvals.approving import Approving
+from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.rollout.notebooks import Notebook, notebooks_in
 from runbook.rollout.request import RolloutRequest
-from runbook.rollout.resuming import Resumption
-from runbook.rollout.reviewed_plan import ReviewedPlan
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming import attempts as resuming
+from runbook.rollout.resuming.attempts import Resumption
+from runbook.rollout.resuming.interval import Span
+from runbook.rollout.resuming.scope import Scope
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Site
 

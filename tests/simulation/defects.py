@@ -12,13 +12,13 @@ from runbook.operations.backup import mesos, saving
 from runbook.operations.backup.undo import Undo
 from runbook.operations.drain.plan import DrainPlan
 from runbook.operations.drain.surplus import OriginalSizes, Surplus
-from runbook.remote import waves
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine import HostRun
+from runbook.remote.engine import waves
+from runbook.remote.engine.run import HostRun
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
-from runbook.rollout.scope import Scope
-from runbook.services.common import fitting, znodes
+from runbook.rollout.resuming.scope import Scope
+from runbook.services.common.daemon import fitting, znodes
 from runbook.services.marathon.deployments import AppStep
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload

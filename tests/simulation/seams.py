@@ -26,14 +26,16 @@ from runbook import chapter, concurrency, settings
 from runbook.errors import HostUnreachable, RunbookError
 from runbook.facts.host import FactBatch
 from runbook.operations.backup import configuration
-from runbook.operations.backup.znode_pipeline import ZnodePipeline
+from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
-from runbook.remote import fetching, gate_request
-from runbook.remote.engine import HostRun
-from runbook.remote.session import SshSession
-from runbook.remote.shell import Frame, Piece, Transcript
+from runbook.remote.engine import fetching
+from runbook.remote.engine.run import HostRun
+from runbook.remote.gates import request as gate_request
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import Frame, Piece, Transcript
 from runbook.rollout.recording import Recording
-from runbook.services.common import http, zookeeper_session
+from runbook.services.common import zookeeper_session
+from runbook.services.common.http import client as http
 from runbook.services.mesos import chapter as mesos
 from runbook.services.mysql.chapter import MySql
 from runbook.services.syslog import steps as syslog

@@ -18,13 +18,13 @@ from collections.abc import Iterator
 from runbook.facts.files import FileText
 from runbook.facts.host import FactBatch
 from runbook.facts.units import Unit
-from runbook.remote.shell import Frame
-from runbook.remote.step import Change, Step
-from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
-from runbook.services.common.daemon_drift import StrayDaemons
-from runbook.services.common.fitting import RefusedSettings
-from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import ForeignFlags, OwnUnit
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.ssh.shell import Frame
+from runbook.services.common.daemon.drift import StrayDaemons
+from runbook.services.common.daemon.fitting import RefusedSettings
+from runbook.services.common.daemon.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flags import ForeignFlags, OwnUnit
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.marathon.restore_guard import BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
 from runbook.services.mesos.packaging import SlavePackaging

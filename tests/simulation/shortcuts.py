@@ -12,12 +12,13 @@ import pytest
 from runbook import events
 from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
-from runbook.remote import engine
+from runbook.remote.engine import run as engine
+from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import Piece
-from runbook.remote.step import check_name, check_path
+from runbook.remote.ssh.shell import Piece
 from runbook.rollout import outline
-from runbook.services.common import addresses, typed_table
+from runbook.services.common import typed_table
+from runbook.services.common.daemon import addresses
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.zookeeper import config, running

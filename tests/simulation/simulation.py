@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.remote import routes
+from runbook.remote.ssh import routes
 from runbook.services.marathon.checks import UNFINISHED
 
 from . import approvers, backups, bastion, commands, seams, shortcuts

@@ -10,7 +10,7 @@ import pytest
 
 from runbook.chapter import Chapter, section
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.step import Change, Step
+from runbook.remote.engine.step import Change, Step
 from runbook.services.guarding.step import SEPARATOR, JudgedStep
 from runbook.steps import File, Package, Service
 

@@ -10,7 +10,7 @@ from local_host import encoded
 
 from runbook.operations.adopt.discovery import Access, Discovery, members
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, daemon_steps
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.flags import MASTER, SLAVE, master_flags, slave_flags
 from runbook.services.mysql.steps import mysql_app

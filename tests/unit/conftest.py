@@ -12,11 +12,11 @@ from local_host import PRESENT, LocalHost, write_program
 from sshserver import SshServer
 
 from runbook.records import record
-from runbook.remote.login import Login
-from runbook.remote.session import SshSession
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
 from runbook.rollout import anchors
 from runbook.secrets import redaction
-from runbook.services.common import addresses
+from runbook.services.common.daemon import addresses
 from runbook.services.common.machines import is_relative
 from runbook.services.mesos import host_names
 from runbook.site import Site
@@ -117,7 +117,7 @@ def session(fleet: Fleet) -> Iterator[SshSession]:
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
     """This machine as a host, with each of its shells."""
-    monkeypatch.setattr("runbook.remote.step.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     return LocalHost(request.param, tmp_path / "state")
 
 

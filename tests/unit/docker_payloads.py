@@ -18,7 +18,7 @@ from runbook.facts.docker import DockerInfo, InspectedContainer, RunningContaine
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.remote.hosts import Output
-from runbook.remote.shell import Piece
+from runbook.remote.ssh.shell import Piece
 from runbook.site import Site
 
 RECORDED = Path(__file__).parent.parent / "payloads" / "docker-20.10.24"

@@ -17,8 +17,8 @@ from rehearsal.waiting import until
 from runbook.facts import FactAnswer, HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText
-from runbook.remote.shell import Piece
-from runbook.remote.step import Change, ProbedState, Step
+from runbook.remote.engine.step import Change, ProbedState, Step
+from runbook.remote.ssh.shell import Piece
 
 _SYSTEMCTL = """\
 case $1 in

@@ -38,12 +38,12 @@ from runbook.hashing import sha256
 from runbook.operations.adopt import mistakes as adopt_mistakes
 from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.backup import configuration as backup_configuration
-from runbook.operations.backup import data_directory as backup_data
-from runbook.operations.backup import scratch_zookeeper
+from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
 from runbook.operations.backup.start_files import start_files
+from runbook.operations.backup.znodes import scratch_zookeeper
 from runbook.operations.cluster_check import hosts as check_hosts
 from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
@@ -54,30 +54,32 @@ from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
 from runbook.operations.members.masters import VOTING
 from runbook.operations.move_registry.steps import retired_container
-from runbook.remote import relay, serving
-from runbook.remote.fetching import script_of
-from runbook.remote.heartbeat import BEATING
+from runbook.remote import serving
+from runbook.remote.engine.fetching import script_of
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.login import Login
 from runbook.remote.modes import Mode
 from runbook.remote.probes import DOCKER_INFO
 from runbook.remote.queries import probe_pieces
-from runbook.remote.session import exclusive_prologue
-from runbook.remote.shell import Piece, compose, heredoc, question
-from runbook.remote.step import Change, Step, Upload, artifact_path
-from runbook.remote.streams import KEEP_INPUT, TAKE_INPUT, with_input
-from runbook.remote.sudo import SUDO_TEXT
-from runbook.remote.uploads import placing
+from runbook.remote.ssh import relay
+from runbook.remote.ssh.heartbeat import BEATING
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import exclusive_prologue
+from runbook.remote.ssh.shell import Piece, compose, heredoc, question
+from runbook.remote.ssh.state_directory import Upload, artifact_path
+from runbook.remote.ssh.streams import KEEP_INPUT, TAKE_INPUT, with_input
+from runbook.remote.ssh.sudo import SUDO_TEXT
+from runbook.remote.ssh.uploads import placing
 from runbook.rollout import anchors
-from runbook.rollout.resuming import UPTIME
+from runbook.rollout.resuming.attempts import UPTIME
 from runbook.secrets import Secret
 from runbook.services.common import logs
-from runbook.services.common.addresses import connection_file, lookup_script
-from runbook.services.common.configured import in_place
-from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
-from runbook.services.common.fitting import RefusedSettings
-from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import OwnUnit
+from runbook.services.common.daemon.addresses import connection_file, lookup_script
+from runbook.services.common.daemon.configured import in_place
+from runbook.services.common.daemon.fitting import RefusedSettings
+from runbook.services.common.daemon.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flags import OwnUnit
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
 from runbook.services.docker import client as docker_client
 from runbook.services.docker import diagnose as docker_diagnose
 from runbook.services.docker import steps as docker_steps
@@ -442,14 +444,14 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.members.steps.require_empty": ask(lambda hosts: member_steps.require_empty(hosts, directory)),
         "remote.hosts.Hosts.read": ask(lambda hosts: Hosts.read(hosts, "/etc/x")),
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
-        "rollout.resuming._rebooted": lambda: UPTIME,
+        "rollout.resuming.attempts._rebooted": lambda: UPTIME,
         "remote.serving.ask.ask_one": lambda: serving.script("127.0.0.1", 9),
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
         "services.versions.inventory.Inventory.ask": ask(Inventory.ask),
         "services.common.logs._run": ask(lambda hosts: logs.links(hosts, directory, masters)),
         "services.common.logs.last_lines": ask(lambda hosts: logs.last_lines(hosts, directory, (masters,), 5)),
-        "services.common.configured.in_place": ask(
+        "services.common.daemon.configured.in_place": ask(
             lambda hosts: in_place(hosts, host.name, [mesos_steps.quorum(site)], "")
         ),
         "services.common.logs.explain": ask(lambda hosts: logs.explain(hosts, marathon, ())),
@@ -469,9 +471,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
         "services.marathon.temporary.without_nc": ask(temporary.without_nc),
         "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
-        "services.common.directories.DaemonDirectories.run_probe": lambda: forecast.probe_of(site),
-        "services.common.flags.Flags.ask": lambda: master_probe(site),
-        "services.common.launch.LaunchQuery.ask": ask(flag_source(masters).query.ask),
+        "services.common.daemon.directories.DaemonDirectories.run_probe": lambda: forecast.probe_of(site),
+        "services.common.daemon.flags.Flags.ask": lambda: master_probe(site),
+        "services.common.daemon.launch.LaunchQuery.ask": ask(flag_source(masters).query.ask),
         "operations.collect.sources.log_directories": ask(lambda hosts: log_directories(hosts, host)),
         "services.mesos.checks.catching_up": lambda: logs.milestones_probe(directory, masters, REPLICA),
         "services.mesos.slaves.RollingSlaves.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),

@@ -31,9 +31,9 @@ from runbook.records.journal import Entry
 from runbook.records.verification import verify
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
-from runbook.rollout.lock_files import holder_of
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
+from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
 
 

@@ -12,7 +12,7 @@ from notebook_runs import SITE, kernel_environment
 
 from runbook.concurrency import poll
 from runbook.records import record
-from runbook.rollout.kernelspecs import KERNEL, OwnPython
+from runbook.rollout.kernels.kernelspecs import KERNEL, OwnPython
 
 FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]
 PAGE = f"""

@@ -22,7 +22,8 @@ from rich.console import Console
 
 from runbook import events, output
 from runbook.remote.modes import Mode
-from runbook.rollout import execution, run
+from runbook.rollout import run
+from runbook.rollout.kernels import execution
 
 WINDOW = 10
 """Messages that each side of the socket keeps: 1,000 in a kernel."""

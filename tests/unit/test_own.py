@@ -17,14 +17,14 @@ from own_directory import DOCS, blocks, write_site
 from runbook import own
 from runbook.cli import main
 from runbook.errors import GateRefused, ParameterError
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.rollout.masking import register_secrets
 from runbook.secrets import redact
 from runbook.site import Site
 
 SITE = Path("parameters/mine.yml")
 HOST = "name: mine\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"
-STATE_AT_HOME = '\nimport runbook.remote.step\n\nrunbook.remote.step.STATE_DIR = "state"\n'
+STATE_AT_HOME = '\nimport runbook.remote.ssh.state_directory\n\nrunbook.remote.step.STATE_DIR = "state"\n'
 """For the end of a module: the kernel's scripts then stay in the home of the loopback host."""
 
 

@@ -19,7 +19,7 @@ from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.protection import protected
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.common.protection import Protection
+from runbook.services.common.daemon.protection import Protection
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.steps import PORT

@@ -12,7 +12,7 @@ from typing import Any
 
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt.survey import HostSurvey
-from runbook.remote.shell import facts
+from runbook.remote.ssh.shell import facts
 from runbook.services.registry.location import STORAGE, RegistrySettings
 from runbook.services.registry.replacement import DELETE_ENABLED, TLS, RegistryContainer
 from runbook.services.registry_web.steps import MANAGED

@@ -10,12 +10,12 @@ from functools import cache
 
 from runbook.errors import RunbookError
 from runbook.findings import Finding
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import DIFFERING, Mode, Status
 from runbook.remote.results import ApplyResult
-from runbook.remote.step import Step
-from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
-from runbook.services.common.fitting import Fit, fitting
+from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connection_file
+from runbook.services.common.daemon.fitting import Fit, fitting
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import slaves

@@ -22,8 +22,8 @@ from runbook.errors import RunbookError, SecretError
 from runbook.operations.adopt.protection import protected
 from runbook.operations.adopt.survey import HostSurvey, machines, survey, with_url, without_port, zookeeper_url
 from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.machines import is_numeric, is_relative, normal, owners
-from runbook.services.common.protection import Protection
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.checks import members_of
 from runbook.services.mesos.client import MesosMaster

@@ -14,7 +14,7 @@ from typing import Any
 from runbook.errors import SecretError
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, with_url
 from runbook.secrets import SecretReference
-from runbook.services.common.protection import without_digest
+from runbook.services.common.daemon.protection import without_digest
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import flags as mesos
 from runbook.site import Site

@@ -16,10 +16,10 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import COMMAND_OF, HOST_PROCESSES, INSPECT_EACH, values
-from runbook.remote.shell import Facts, decoded, facts
-from runbook.remote.step import state_path
-from runbook.services.common.daemon import ConfiguredDaemon, PackagedDaemon
-from runbook.services.common.flags import Flags
+from runbook.remote.ssh.shell import Facts, decoded, facts
+from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.machines import MachineReport, is_numeric, machine_probe, normal
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon

@@ -7,5 +7,9 @@
 - `part`: what every part of a backup can do. `parts`: the list of them, in the order of restoring.
 - `selection`: what a run is limited to.
 - `addresses`: the addresses of the hosts when the backup was made, and now.
-- Each other module is a part, or serves one.
+- Each other module or package is a part, or serves one.
 """
+
+from runbook._released import released_modules
+
+released_modules(__name__)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import EndpointUnreachable
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.site import HostParameters, Site
 from runbook.store import Backup, BackupWriter
 

@@ -21,12 +21,12 @@ from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.start_files import start_files
 from runbook.remote.diff import before_after, compare_values, unified_diff
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.results import BAD, ApplyResult
-from runbook.remote.shell import quote
-from runbook.remote.streams import read_stream
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.streams import read_stream
 from runbook.secrets import SECRET_WORDS
-from runbook.services.common.daemon import AllowUnitStart
+from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.restore_guard import DROP_IN

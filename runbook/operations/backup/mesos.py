@@ -20,7 +20,7 @@ from runbook.errors import NoLeader, ServiceError
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.diff import ABSENT, before_after
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import RECOVERED

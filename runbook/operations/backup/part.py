@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, BackupWriter
 

@@ -13,8 +13,8 @@ from runbook.operations.backup.undo import Plans, Undo
 from runbook.operations.operation import Operation
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.gate_request import GateRequest
-from runbook.remote.gates import ROUNDS, unsteady
+from runbook.remote.gates.approval import ROUNDS, unsteady
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.store import Backup

@@ -19,7 +19,7 @@ from runbook.operations.backup.saving import applicable, note
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo import Undo, interrupted
 from runbook.operations.operation import Operation
-from runbook.remote.choices import BACKUP, record_choice
+from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.modes import Mode
 from runbook.site.arguments import HostNames, Metavar, Names
 from runbook.store.choosing import last

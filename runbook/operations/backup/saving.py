@@ -21,7 +21,7 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.choices import BACKUP, record_choice
+from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult

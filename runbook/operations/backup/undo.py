@@ -14,7 +14,7 @@ from runbook.errors import BackupError, RecordError
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import note, save_parts
 from runbook.operations.backup.selection import BackupSelection
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import yaml
 
 from runbook.errors import BackupError
-from runbook.export import literals, secret_words
+from runbook.export.reading import literals, secret_words
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.rebuilding import edited_files

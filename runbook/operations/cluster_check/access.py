@@ -18,7 +18,7 @@ from kazoo.security import Permissions
 from runbook.concurrency import run_concurrently
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Severity
-from runbook.services.common.protection import Protection
+from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.client import TIMEOUTS, instance_url
 from runbook.services.mesos.client import MesosMaster

@@ -10,7 +10,7 @@ import humanize
 
 from runbook.errors import BackupError
 from runbook.findings import Finding, Severity
-from runbook.operations.backup.data import DataPart
+from runbook.operations.backup.data.part import DataPart
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection

@@ -15,7 +15,7 @@ from runbook.operations.cluster_check.baseline import DAY, Baseline
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew, timed, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.overview.host_report import required_space
 from runbook.services.registry.steps import CERTIFICATE_FILE

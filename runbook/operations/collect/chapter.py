@@ -22,7 +22,7 @@ from runbook.operations.collect.sources import log_directories, sources, variabl
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
-from runbook.remote.shell import facts
+from runbook.remote.ssh.shell import facts
 from runbook.site import HostParameters
 from runbook.site.arguments import HostNames, Moment, OperationArguments, Positive
 from runbook.views.tables import Table

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from runbook.operations.collect.sources import HostSource
 from runbook.remote.probes import timed
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 
 TIMED_OUT = (124, 137)
 """Exit statuses of `timeout`: the source was terminated, or killed because it ignored SIGTERM."""

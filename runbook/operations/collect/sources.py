@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import quote
-from runbook.services.common.protection import Protection
+from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.protection import Protection
 from runbook.services.marathon.client import instance_url
 from runbook.services.mesos.client import master_url, slave_url
 from runbook.services.mesos.flags import directories

@@ -20,11 +20,11 @@ from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome, Precondition, unmet
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DEADLINE

@@ -25,7 +25,7 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition, require
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
-from runbook.rollout.lock_files import lock_files
+from runbook.rollout.locks.lock_files import lock_files
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.wording import duration

@@ -9,7 +9,7 @@ import pandas as pd
 
 from runbook.operations.drain.placement import Effect, TaskMove, consequences_table, data_at_stake
 from runbook.operations.drain.surplus import Surplus
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.deployments import CHANGE

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
-from runbook.services.common.flags import Flags
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.steps import ROLES

@@ -15,7 +15,7 @@ from runbook.events import emit
 from runbook.operations.drain.surplus import Scaling
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon

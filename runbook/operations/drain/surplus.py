@@ -15,7 +15,7 @@ from pydantic import NonNegativeInt, TypeAdapter
 
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import state_path
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps import App
 from runbook.steps import Absent, File

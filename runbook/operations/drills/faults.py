@@ -10,13 +10,13 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
-from runbook.remote.shell import quote
-from runbook.remote.step import Step
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.zookeeper.steps import service
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES

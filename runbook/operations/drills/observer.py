@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import ServiceError
-from runbook.services.common.http import Timeouts
+from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import RECOVERED

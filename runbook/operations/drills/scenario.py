@@ -17,8 +17,8 @@ from runbook.errors import NoLeader
 from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table
 from runbook.operations.drain.plan import ending_tasks, leaving_data
 from runbook.operations.drills.removal import Removals
-from runbook.remote.gate_request import GateRequest
-from runbook.services.common.addresses import ip_of
+from runbook.remote.gates.request import GateRequest
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.apps import minor_version
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon

@@ -19,12 +19,12 @@ from runbook.operations.members.ensemble import EnsembleOperation
 from runbook.operations.members.transition import Members, Transition
 from runbook.operations.operation import completeness
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.deployments import before_interruption
-from runbook.services.common.flags import OwnUnit
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances

@@ -22,10 +22,10 @@ from runbook.operations.members.transition import EnsembleStage, Members, Transi
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
-from runbook.remote.step import Change, Step
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.config import ZooCfg, member_differences, server_lines, zoo_cfg_path

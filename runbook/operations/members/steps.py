@@ -7,10 +7,10 @@ from dataclasses import replace
 from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import quote
-from runbook.remote.step import Step
-from runbook.services.common.flags import Flags
+from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import directories as mesos_directories
 from runbook.services.mesos.guards import before_stop_of_master

@@ -25,11 +25,11 @@ from runbook.operations.move_registry.steps import (
 )
 from runbook.operations.operation import Operation
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, Precondition
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
-from runbook.remote.step import state_path
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.marathon.apps import image_of
 from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter

@@ -11,9 +11,9 @@ import pandas as pd
 from runbook.errors import StepFailed
 from runbook.events import emit, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.gate_request import GateRequest
-from runbook.remote.shell import quote
-from runbook.remote.step import Change, Step
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.gates.request import GateRequest
+from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps import App, image_of
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import CHANGE, NamedAppStep

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import ServiceError
-from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import Change
 from runbook.remote.presence import Presence, presence_of
-from runbook.remote.step import Change
-from runbook.services.common.http import Timeouts
-from runbook.services.common.protection import Protection
+from runbook.remote.ssh import routes
+from runbook.services.common.daemon.protection import Protection
+from runbook.services.common.http.client import Timeouts
 from runbook.site import HostParameters, Site
 from runbook.steps.services import interrupts
 from runbook.wording import first

@@ -15,9 +15,9 @@ import pandas as pd
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
-from runbook.services.common.directories import DaemonDirectories
+from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.typed_table import whole_numbers
 from runbook.views.tables import Table

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 
 _REPORT = r"""
 echo "hostname=$(uname -n)"

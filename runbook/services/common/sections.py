@@ -8,10 +8,10 @@ import pandas as pd
 
 from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.targets import NOT_SELECTED
 from runbook.views.tables import Table
 from runbook.wording import first
 

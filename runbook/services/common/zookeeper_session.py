@@ -10,8 +10,8 @@ from kazoo.exceptions import KazooException, NoAuthError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.errors import NotReady, ServiceError, TunnelFailed
-from runbook.remote import routes
-from runbook.remote.routed_kazoo import KazooClient, connection_errors
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.routed_kazoo import KazooClient, connection_errors
 from runbook.secrets import Secret
 from runbook.site import Site
 

@@ -14,11 +14,11 @@ from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.facts.docker import DockerInfo, RunningContainers
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.step import Step
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon import temporary

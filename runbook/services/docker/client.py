@@ -22,7 +22,7 @@ from runbook.facts.docker import DockerInfo, DockerReport, ListedContainer, runn
 from runbook.facts.processes import TASK_ID
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.shell import decoded, facts, quote
+from runbook.remote.ssh.shell import decoded, facts, quote
 from runbook.secrets import mask
 from runbook.services.docker.workload import READ_AWAITED, Awaited
 from runbook.services.docker.workload import RunningContainer as RunningContainer

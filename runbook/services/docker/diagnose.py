@@ -16,7 +16,7 @@ from runbook.errors import StepFailed
 from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, find_failures, select
 from runbook.services.common.logs import as_extended

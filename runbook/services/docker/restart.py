@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Change
 from runbook.remote.probes import values
-from runbook.remote.shell import facts
-from runbook.remote.step import Change
-from runbook.services.common.flags import ACTIVATE, DROP
-from runbook.services.common.launch import Launch, LaunchQuery
-from runbook.services.common.start_script import UNKNOWN
+from runbook.remote.ssh.shell import facts
+from runbook.services.common.daemon.flags import ACTIVATE, DROP
+from runbook.services.common.daemon.launch import Launch, LaunchQuery
+from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.settings import PROBE as SETTINGS_PROBE
 from runbook.services.docker.settings import DaemonSettings

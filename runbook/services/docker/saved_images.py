@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from runbook.remote.shell import facts
-from runbook.remote.step import Change, check_name
+from runbook.remote.engine.step import Change, check_name
+from runbook.remote.ssh.shell import facts
 from runbook.site import HostParameters, Site
 from runbook.steps.images import Image, familiar
 

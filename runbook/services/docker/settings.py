@@ -15,10 +15,10 @@ from typing import Any
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import Change
 from runbook.remote.probes import DOCKER_INFO, unit_properties, values
-from runbook.remote.shell import decoded, facts
-from runbook.remote.step import Change
-from runbook.services.common.flags import ACTIVATE
+from runbook.remote.ssh.shell import decoded, facts
+from runbook.services.common.daemon.flags import ACTIVATE
 from runbook.services.docker.client import SETTINGS
 from runbook.steps.units import ReportOnlyStep
 

@@ -16,13 +16,13 @@ from dataclasses import dataclass, field, replace
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import ANYTHING, Change, Step
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import ANYTHING, Change, Step
-from runbook.services.common.daemon import PackagedDaemon
+from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states

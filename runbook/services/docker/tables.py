@@ -12,7 +12,7 @@ import pandas as pd
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import facts
+from runbook.remote.ssh.shell import facts
 from runbook.services.docker.client import (
     NOT_INSTALLED,
     REQUIRE_DOCKER,

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field, replace
 from typing import Self
 
 from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, values
-from runbook.remote.shell import shared
-from runbook.remote.step import state_path
+from runbook.remote.ssh.shell import shared
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.host_data import host_data
 from runbook.steps.containers import TASK_PREFIX
 from runbook.wording import plural

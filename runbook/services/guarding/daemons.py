@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 
 from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change, Step
 from runbook.services.docker import steps as docker
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, daemon_states

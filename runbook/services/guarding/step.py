@@ -8,10 +8,11 @@ from dataclasses import dataclass, field, replace
 from runbook.errors import StepFailed
 from runbook.facts.fact import AnyFact
 from runbook.remote.checks import Precondition
+from runbook.remote.engine.step import ANYTHING, Change, Step, part_of
 from runbook.remote.queries import Queries
-from runbook.remote.shell import facts
-from runbook.remote.step import ANYTHING, Change, Step, part_of, state_path
-from runbook.services.common.daemon import ConfiguredDaemon
+from runbook.remote.ssh.shell import facts
+from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.steps import ConfiguredDaemon
 from runbook.services.versions.routes import UPGRADE
 from runbook.steps import CommandService, Service
 from runbook.steps.services import interrupts

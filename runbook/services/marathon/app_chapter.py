@@ -13,9 +13,9 @@ from runbook.errors import DeploymentFailed, ServiceError
 from runbook.events import emit
 from runbook.records.summary import Summary
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.targets import NOT_SELECTED
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.listing import AppListing

@@ -16,7 +16,7 @@ from typing import Any
 import pandas as pd
 
 from runbook.hashing import sha256
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
 from runbook.services.marathon.apps import DEFINITION, App, app_id, differences, hosts_of, tied_to, without_ended
 from runbook.site import Site

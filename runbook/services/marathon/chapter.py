@@ -16,17 +16,17 @@ from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefus
 from runbook.events import emit
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.targets import NOT_SELECTED
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, Step
-from runbook.remote.targets import NOT_SELECTED
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
-from runbook.services.common.fitting import fitting
-from runbook.services.common.flags import OwnUnit
+from runbook.services.common.daemon.fitting import fitting
+from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary

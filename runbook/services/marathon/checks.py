@@ -26,11 +26,11 @@ from runbook.errors import ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.remote.routes import route_note
+from runbook.remote.ssh.routes import route_note
 from runbook.secrets import mask
-from runbook.services.common.http import Endpoint, Timeouts, join_failures
-from runbook.services.common.protection import without_digest
-from runbook.services.common.spellings import same_machines
+from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.http.client import Endpoint, Timeouts, join_failures
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon import stalls
 from runbook.services.marathon.apps import app_id

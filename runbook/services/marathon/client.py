@@ -40,11 +40,11 @@ from runbook.errors import (
     TlsFailed,
     TunnelFailed,
 )
-from runbook.remote import routes
 from runbook.remote.presence import Presence, presence_of
+from runbook.remote.ssh import routes
+from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.deployments import instance_url as instance_url
-from runbook.services.common.http import Answer, Endpoint, HttpClient, Timeouts, join_failures
-from runbook.services.common.protection import OPEN, Protection
+from runbook.services.common.http.client import Answer, Endpoint, HttpClient, Timeouts, join_failures
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps import (
     DEFINITION,

@@ -25,10 +25,10 @@ from runbook.concurrency import poll
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
 from runbook.events import emit, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
-from runbook.remote.step import Change
 from runbook.secrets import mask, names_of_secrets, references
 from runbook.services.marathon.app_data import AppTransition, fingerprint, guarded
 from runbook.services.marathon.apps import (

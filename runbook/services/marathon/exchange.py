@@ -30,7 +30,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.secrets import mask
-from runbook.services.common.http import SUCCESS, Answer, Endpoint
+from runbook.services.common.http.client import SUCCESS, Answer, Endpoint
 
 
 def ask(endpoint: Endpoint, method: str, path: str, body: object, params: Mapping[str, str | list[str]]) -> Answer:

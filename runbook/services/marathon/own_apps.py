@@ -12,11 +12,11 @@ from functools import partial
 
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition, check
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.step import Change
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming.scope import Scope
 from runbook.services.marathon.app_data import AppTransition
 from runbook.services.marathon.apps import App, AppDifference, app_id, app_of
 from runbook.services.marathon.client import Marathon

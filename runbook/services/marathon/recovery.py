@@ -25,11 +25,11 @@ from runbook.errors import StepFailed
 from runbook.hashing import sha256
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.gate_request import GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change
+from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.marathon.app_data import AppTransition, guarded
 from runbook.services.marathon.apps import App, app_id, app_of_task, docker_of

@@ -15,8 +15,8 @@ from runbook.facts.files import FileText
 from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import unified_diff
-from runbook.remote.step import Change
-from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
+from runbook.remote.engine.step import Change
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.common.zookeeper_session import session_of
 from runbook.site import Site
 from runbook.steps.services import interrupts, starts

@@ -12,7 +12,7 @@ from __future__ import annotations
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import unit_properties, values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 
 _OFFERED = "therefore offering leadership"
 _DEFEATED = "Defeated (Leader Interface)"

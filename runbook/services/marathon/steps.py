@@ -20,19 +20,19 @@ from dataclasses import dataclass, field, replace
 from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import unit_properties
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import Facts, facts
-from runbook.remote.step import Change, Step
-from runbook.services.common.addresses import ip_of
-from runbook.services.common.daemon import ConfiguredDaemon
-from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
+from runbook.remote.ssh.shell import Facts, facts
+from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
+from runbook.services.common.daemon.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flags import Flags, FlagSource, ForeignFlags
+from runbook.services.common.daemon.protection import AsksForCredentials, UrlVariables, url_file, with_digest
+from runbook.services.common.daemon.steps import ConfiguredDaemon
+from runbook.services.common.daemon.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.common.deployments import before_interruption
-from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import Flags, FlagSource, ForeignFlags
-from runbook.services.common.protection import AsksForCredentials, UrlVariables, url_file, with_digest
-from runbook.services.common.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.marathon import restore_guard, stalls
 from runbook.services.marathon.apps import minor_version
 from runbook.services.versions.order import UpgradeOrder

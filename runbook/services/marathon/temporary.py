@@ -14,9 +14,9 @@ from typing import Any
 from runbook.errors import DeploymentFailed
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import quote
-from runbook.remote.step import Change
+from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import AbsentApp, follow

@@ -16,17 +16,17 @@ from runbook.errors import ApplyFailed, CheckFailed, RunbookError, StepFailed
 from runbook.findings import Findings
 from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Step
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
-from runbook.services.common.daemon import AllowUnitStart
-from runbook.services.common.directories import DaemonDirectories
-from runbook.services.common.fitting import Fit, RefusedSettings, fitting
-from runbook.services.common.flags import Flags, OwnUnit
+from runbook.services.common.daemon.directories import DaemonDirectories
+from runbook.services.common.daemon.fitting import Fit, RefusedSettings, fitting
+from runbook.services.common.daemon.flags import Flags, OwnUnit
+from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.common.sections import check_selected, if_available, record_unavailable, selected_for, unavailable
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of

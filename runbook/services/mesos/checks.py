@@ -24,9 +24,9 @@ from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, presence_of
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
-from runbook.services.common.addresses import ip_of, ips_of
+from runbook.services.common.daemon.addresses import ip_of, ips_of
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session_of

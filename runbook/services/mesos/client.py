@@ -22,9 +22,9 @@ from urllib.parse import urljoin, urlsplit
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, TunnelFailed, UnexpectedAnswer
-from runbook.remote import routes
-from runbook.services.common.http import Answer, HttpClient, Timeouts, join_failures
-from runbook.services.common.protection import OPEN, Protection
+from runbook.remote.ssh import routes
+from runbook.services.common.daemon.protection import OPEN, Protection
+from runbook.services.common.http.client import Answer, HttpClient, Timeouts, join_failures
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
 from runbook.site import HostParameters, Site
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from runbook.remote.shell import quote
-from runbook.remote.step import Step
-from runbook.services.common.addresses import connection_file
-from runbook.services.common.daemon import AllowUnitStart, ConfiguredDaemon
+from runbook.remote.engine.step import Step
+from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.addresses import connection_file
+from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
 from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, program_of, slave_flags
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
 from runbook.steps import Absent, Directory, File, Lines

@@ -12,16 +12,16 @@ from dataclasses import dataclass
 
 from runbook.errors import UnexpectedAnswer
 from runbook.hashing import sha256
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask_arguments
-from runbook.services.common.addresses import ip_of
-from runbook.services.common.directories import DaemonDirectories
-from runbook.services.common.flags import FlagSource
-from runbook.services.common.protection import without_digest
-from runbook.services.common.spellings import same_machines
-from runbook.services.common.znodes import MESOS
+from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.directories import DaemonDirectories
+from runbook.services.common.daemon.flags import FlagSource
+from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.daemon.znodes import MESOS
 from runbook.services.mesos.resources import parse_attributes, parse_resources, show
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, File

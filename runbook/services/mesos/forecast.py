@@ -22,13 +22,14 @@ import pandas as pd
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, StepFailed
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.shell import Facts, decoded, facts, quote
-from runbook.remote.step import Step, state_path
-from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, seen_from
-from runbook.services.common.flags import Flags
+from runbook.remote.ssh.shell import Facts, decoded, facts, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, seen_from
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.common.logs import as_extended
-from runbook.services.common.start_script import UNKNOWN
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State

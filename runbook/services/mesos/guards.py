@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change, Step
-from runbook.services.common.configured import connected, in_place
+from runbook.services.common.daemon.configured import connected, in_place
+from runbook.services.common.daemon.fitting import RefusedSettings, fitting
 from runbook.services.common.deployments import before_interruption
-from runbook.services.common.fitting import RefusedSettings, fitting
 from runbook.services.mesos.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.forecast import Forecast, forecasts

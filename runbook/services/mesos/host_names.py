@@ -11,7 +11,7 @@ from typing import Any
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
-from runbook.services.common.addresses import machine_of
+from runbook.services.common.daemon.addresses import machine_of
 from runbook.services.common.machines import normal, owners
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.election import address_of

@@ -23,9 +23,9 @@ from typing import Any, Literal
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change
-from runbook.services.common.addresses import ip_of
+from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.tables import tasks_table

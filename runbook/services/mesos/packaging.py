@@ -16,9 +16,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Change
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.mesos.flags import SLAVE
 from runbook.site.schema import MesosParameters
 from runbook.steps.units import ReportOnlyStep

@@ -10,9 +10,9 @@ from typing import ClassVar
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import Precondition
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.probes import VALUE_OF, values
-from runbook.remote.shell import facts, quote, shared
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.shell import facts, quote, shared
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data
 from runbook.services.mesos.flags import SLAVE

@@ -11,18 +11,18 @@ import pandas as pd
 from runbook._released import released_names
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.step import Step
 from runbook.services.common import logs
-from runbook.services.common.addresses import ip_of
-from runbook.services.common.daemon import AllowUnitStart
-from runbook.services.common.fitting import RefusedSettings, fitted
-from runbook.services.common.flags import Flags, OwnUnit
+from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.fitting import RefusedSettings, fitted
+from runbook.services.common.daemon.flags import Flags, OwnUnit
+from runbook.services.common.daemon.steps import AllowUnitStart
+from runbook.services.common.daemon.znodes import refusal_of_cluster
 from runbook.services.common.versions import version_numbers
-from runbook.services.common.znodes import refusal_of_cluster
 from runbook.services.mesos import guards, steps
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State

@@ -21,17 +21,17 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, Step
-from runbook.services.common.addresses import connection_file, ip_of
-from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
-from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
-from runbook.services.common.fitting import DependsOnFlags
-from runbook.services.common.flag_directory import FlagDirectory
-from runbook.services.common.flags import Flags, ForeignFlags
+from runbook.remote.ssh.shell import facts, quote
+from runbook.services.common.daemon.addresses import connection_file, ip_of
+from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
+from runbook.services.common.daemon.fitting import DependsOnFlags
+from runbook.services.common.daemon.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flags import Flags, ForeignFlags
+from runbook.services.common.daemon.protection import AsksForCredentials
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.common.protection import AsksForCredentials
 from runbook.services.mesos.checks import is_one_step
 from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
 from runbook.services.mesos.configuration import slave_settings as slave_settings

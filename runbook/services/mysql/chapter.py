@@ -10,13 +10,13 @@ from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
+from runbook.remote.engine.step import Step
+from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.routes import route_note
-from runbook.remote.step import Step
-from runbook.remote.targets import NOT_SELECTED
+from runbook.remote.ssh.routes import route_note
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.recovery import KILL

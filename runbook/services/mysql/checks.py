@@ -23,7 +23,7 @@ from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts

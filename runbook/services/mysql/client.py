@@ -33,8 +33,8 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.remote.hosts import Output
-from runbook.remote.routes import open_connection
-from runbook.remote.shell import heredoc, quote
+from runbook.remote.ssh.routes import open_connection
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.secrets import Secret
 from runbook.site import Site
 

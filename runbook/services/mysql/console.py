@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from runbook.concurrency import poll
 from runbook.errors import NotReady, StepFailed
-from runbook.remote.streams import Dialogue
+from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import mask
 from runbook.services.mysql.client import CONNECT_TIMEOUT
 from runbook.services.mysql.dumps import CLIENT, ContainedServer

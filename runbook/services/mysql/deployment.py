@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 import pandas as pd
 
 from runbook.remote.checks import Precondition
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps import App, AppDifference, tied_to

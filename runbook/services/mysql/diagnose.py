@@ -17,8 +17,8 @@ from runbook.errors import ConnectionCut, LoginRefused, NotFound, RunbookError, 
 from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
-from runbook.remote.step import state_path
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 from runbook.services.common.known_failures import find_failures
 from runbook.services.docker.known_failures import OF_IMAGES

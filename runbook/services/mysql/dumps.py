@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 from runbook.errors import HostUnreachable, NotReady
 from runbook.remote.hosts import Hosts
-from runbook.remote.session import SshSession
-from runbook.remote.shell import heredoc, quote
-from runbook.remote.streams import read_stream, write_stream
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import SqlItem, encoded

@@ -15,10 +15,10 @@ import pandas as pd
 from runbook.errors import RunbookError
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped

@@ -13,7 +13,7 @@ from pathlib import PurePosixPath
 from runbook.errors import NotFound, RunbookError, StepFailed
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.apps import app_id

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.apps import App, app_id, tied_to
 from runbook.services.mesos.host_names import host_names

@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from runbook.concurrency import poll
 from runbook.errors import NotReady, StepFailed
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import quote
-from runbook.remote.streams import read_stream, serving
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.streams import read_stream, serving
 from runbook.secrets import Secret, mask
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer

@@ -29,9 +29,10 @@ from dataclasses import dataclass, field
 
 from runbook.errors import ParameterError, ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, Step, state_path
+from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.marathon.apps import App, docker_of, tied_to
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.fit import registered_hostname

@@ -18,7 +18,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.read_ahead import Reads
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
 from runbook.services.common.sections import check_selected
 from runbook.services.overview import leftovers, preflight

@@ -20,7 +20,7 @@ from runbook.errors import (
 )
 from runbook.findings import Finding, Severity
 from runbook.remote.probes import ahead, listeners, loopback_names
-from runbook.remote.step import state_path
+from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.precautions import RESTART_DOCKER

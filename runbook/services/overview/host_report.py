@@ -11,9 +11,9 @@ from runbook.errors import TunnelFailed
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import LISTENERS, OWN_NAMES, skew, timed, values
-from runbook.remote.routes import open_connection, through_ssh
-from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import state_path
+from runbook.remote.ssh.routes import open_connection, through_ssh
+from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.machines import MachineReport, machine_probe
 from runbook.services.versions import review
 from runbook.services.zookeeper.process import JAVA

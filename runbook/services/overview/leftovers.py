@@ -16,7 +16,7 @@ import pandas as pd
 
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import Facts, facts, quote
+from runbook.remote.ssh.shell import Facts, facts, quote
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX

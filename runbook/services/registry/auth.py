@@ -26,7 +26,7 @@ from requests.auth import AuthBase
 from runbook import secrets
 from runbook.errors import CredentialsRefused, SecretError, ServiceError, UnexpectedAnswer
 from runbook.secrets import Secret
-from runbook.services.common.http import Answer, Endpoint, Timeouts, basic_auth, redact_url
+from runbook.services.common.http.client import Answer, Endpoint, Timeouts, basic_auth, redact_url
 
 _TOKEN = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"  # RFC 7230
 _LIFETIME = 60.0  # seconds that a token is valid if the server declares no lifetime

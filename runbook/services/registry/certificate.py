@@ -26,7 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from runbook.errors import ParameterError, Problem
 from runbook.paths import read_regular
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.site import Site
 
 CHAIN_LENGTH = 8

@@ -12,12 +12,13 @@ from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import quote
-from runbook.remote.step import Step, state_path
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.docker.client import SETTINGS

@@ -20,12 +20,12 @@ import pandas as pd
 from runbook.errors import NotFound, ServiceError
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.heartbeat import BEATING
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
-from runbook.remote.routes import route_note
-from runbook.remote.shell import decoded, facts, heredoc, quote
+from runbook.remote.ssh.heartbeat import BEATING
+from runbook.remote.ssh.routes import route_note
+from runbook.remote.ssh.shell import decoded, facts, heredoc, quote
 from runbook.secrets import mask
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate

@@ -49,9 +49,9 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.events import reported
-from runbook.remote import routes
+from runbook.remote.ssh import routes
 from runbook.secrets import Secret
-from runbook.services.common.http import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
+from runbook.services.common.http.client import SUCCESS, Answer, Endpoint, HttpClient, Query, Timeouts
 from runbook.services.registry.auth import RegistryAuth
 from runbook.services.registry.errors import registry_error
 from runbook.services.registry.manifests import ACCEPT, ImageConfig, Manifest, manifest_digest

@@ -13,7 +13,7 @@ from typing import Any
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import LISTENERS, Listener, listeners, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.docker.known_failures import OF_IMAGES, OF_STARTS

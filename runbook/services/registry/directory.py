@@ -17,9 +17,9 @@ from runbook.errors import BecomeFailed, HostUnreachable, StepFailed, Unexpected
 from runbook.events import emit_progress
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.session import SshSession
-from runbook.remote.shell import quote
-from runbook.remote.streams import read_stream, write_stream
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.services.registry.client import Registry
 from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.services.registry.names import digest_name

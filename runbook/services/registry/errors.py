@@ -28,7 +28,7 @@ from runbook.errors import (
     TooManyRequests,
 )
 from runbook.remote.presence import cause_of
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 
 MAKE_WRITABLE = (
     "unless a garbage collection is running, run `runbook rollout SITE --mode apply --chapters 7`, which recreates the "

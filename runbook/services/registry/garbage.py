@@ -27,12 +27,12 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import emit
 from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.heartbeat import BEATING
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.heartbeat import BEATING
+from runbook.remote.ssh.shell import facts, quote
 from runbook.rollout import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage

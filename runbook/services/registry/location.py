@@ -21,7 +21,7 @@ import yaml
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import decoded, facts, quote
+from runbook.remote.ssh.shell import decoded, facts, quote
 from runbook.site import Site
 from runbook.steps.container_drift import variables
 from runbook.steps.container_options import ContainerMount, mounts

@@ -10,9 +10,9 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Change
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, find_script
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables

@@ -24,11 +24,11 @@ import bcrypt
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import ANYTHING, Change, Step
 from runbook.remote.modes import Mode
-from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import ANYTHING, Change, Step
+from runbook.remote.ssh.shell import Facts, facts, quote
 from runbook.secrets import Secret
-from runbook.services.common.daemon import PackagedDaemon, started_at
+from runbook.services.common.daemon.steps import PackagedDaemon, started_at
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import restart as docker_restart
 from runbook.services.docker import steps as docker_steps

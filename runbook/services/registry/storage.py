@@ -15,7 +15,7 @@ from runbook.findings import Finding, Severity
 from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.wording import first
 

@@ -11,8 +11,8 @@ import pandas as pd
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change
 from runbook.services.registry.client import Registry
 from runbook.services.registry.names import image_reference
 from runbook.services.registry.tables import read_images

@@ -27,7 +27,7 @@ import pandas as pd
 from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import decoded, facts, quote
+from runbook.remote.ssh.shell import decoded, facts, quote
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import client as docker
 from runbook.services.docker.client import SETTINGS, DaemonState

@@ -9,10 +9,10 @@ from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookErro
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
-from runbook.remote.port_forward import forward_command, local_port
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.routes import route_note, through_ssh
+from runbook.remote.ssh.port_forward import forward_command, local_port
+from runbook.remote.ssh.routes import route_note, through_ssh
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect, inspect_script
 from runbook.services.registry_web import checks, diagnose, steps

@@ -16,7 +16,7 @@ from html.parser import HTMLParser
 from urllib.parse import parse_qs, unquote, urljoin, urlsplit
 
 from runbook.errors import NameInvalid
-from runbook.services.common.http import Answer, Endpoint, Timeouts
+from runbook.services.common.http.client import Answer, Endpoint, Timeouts
 from runbook.services.registry.names import repository_name
 from runbook.site import HostParameters, Site
 

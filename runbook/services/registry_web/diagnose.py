@@ -20,7 +20,7 @@ from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.common.precautions import RESTART_DOCKER

@@ -18,9 +18,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar
 
+from runbook.remote.engine.step import Change, check_path
 from runbook.remote.probes import values
-from runbook.remote.shell import decoded, quote
-from runbook.remote.step import Change, check_path
+from runbook.remote.ssh.shell import decoded, quote
 from runbook.steps.units import ReportOnlyStep
 
 MAIN = "/etc/rsyslog.conf"

@@ -16,10 +16,10 @@ import pandas as pd
 from runbook.concurrency import run_concurrently
 from runbook.errors import ParameterError
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import quote
-from runbook.remote.step import Step
+from runbook.remote.ssh.shell import quote
 from runbook.services.syslog.order import RuleOrder
 from runbook.site import ROLES as ALL_ROLES
 from runbook.site import HostParameters, Site

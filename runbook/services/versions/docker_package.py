@@ -5,7 +5,7 @@ Sources: rpm(8); docker-ce.spec, which obsoletes docker-engine.
 
 from __future__ import annotations
 
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.steps.daemons import DOCKER_PACKAGES
 
 _PROBE = """\

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import unit_properties, values
-from runbook.remote.shell import Facts, facts, quote
-from runbook.services.common.daemon import started_at
-from runbook.services.common.launch import DAEMON_PROCESSES
+from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.services.common.daemon.launch import DAEMON_PROCESSES
+from runbook.services.common.daemon.steps import started_at
 from runbook.services.versions.docker_package import docker_probe
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site

@@ -12,9 +12,9 @@ from functools import partial
 import pandas as pd
 
 from runbook.remote.checks import CheckOutcome, Precondition, check, unmet
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
 from runbook.services.versions.routes import GUIDE, Hop, is_older, line, route

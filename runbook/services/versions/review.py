@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from runbook.findings import Finding, Severity
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions import inventory
 from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersions, Inventory, package_of

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.remote.checks import Precondition
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change
-from runbook.services.common.daemon import package_mark
+from runbook.remote.engine.step import Change
+from runbook.remote.ssh.shell import facts, quote
+from runbook.services.common.daemon.steps import package_mark
 from runbook.services.versions.inventory import CGROUP
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from runbook.errors import StepFailed
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import HostParameters, Site
 

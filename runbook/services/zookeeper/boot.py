@@ -12,9 +12,9 @@ import re
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.config import PROCESS, pid_file
 from runbook.services.zookeeper.process import BOOT_STARTERS, OWN_UNIT, UNIT, UNIT_FILE, make_directory

@@ -8,13 +8,13 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
-from runbook.remote.shell import quote
-from runbook.remote.step import Step
-from runbook.services.common.addresses import CONNECTION_ROLES, connection_file
+from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connection_file
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import files, install, report

@@ -19,9 +19,9 @@ from kazoo.protocol.states import ZnodeStat
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import NotReady, ServiceError, UnexpectedAnswer
-from runbook.remote import routes
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.presence import Presence, presence_of
+from runbook.remote.ssh import routes
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr

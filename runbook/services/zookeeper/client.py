@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
-from runbook.remote.routes import open_connection
+from runbook.remote.ssh.routes import open_connection
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
 

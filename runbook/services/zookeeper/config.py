@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cached_property
 
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.machines import RESOLVE, MachineReport
 from runbook.site import Site
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Step
-from runbook.services.common.addresses import connection_file
-from runbook.services.common.fitting import RefusedSettings
-from runbook.services.common.flags import ZK_FILE, FlagSource
-from runbook.services.common.znodes import is_other, refusal_of_move
+from runbook.services.common.daemon.addresses import connection_file
+from runbook.services.common.daemon.fitting import RefusedSettings
+from runbook.services.common.daemon.flags import ZK_FILE, FlagSource
+from runbook.services.common.daemon.znodes import is_other, refusal_of_move
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.site import Role

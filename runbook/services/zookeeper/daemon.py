@@ -8,9 +8,10 @@ from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences, before_after
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import Change, state_path
-from runbook.services.common.daemon import activating
+from runbook.remote.engine.step import Change
+from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.steps import activating
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import files, process, restart
 from runbook.services.zookeeper.config import SETTING

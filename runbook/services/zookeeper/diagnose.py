@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Output
 from runbook.remote.probes import ahead, loopback_names, shortened, values
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.zookeeper.config import BOM, PROCESS, member_differences, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.known_failures import (

@@ -19,9 +19,9 @@ from fnmatch import fnmatchcase
 
 from runbook.findings import Finding
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import state_path
-from runbook.services.common.daemon import started_at
+from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.steps import started_at
 from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.wording import first
 

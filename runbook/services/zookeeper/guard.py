@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change
-from runbook.services.common.configured import connected
+from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members

@@ -11,9 +11,10 @@ from functools import partial
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import ANYTHING, Change, Step
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, heredoc, quote
-from runbook.remote.step import ANYTHING, Change, Step, Upload, artifact_path
+from runbook.remote.ssh.shell import facts, heredoc, quote
+from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component
 from runbook.services.zookeeper import process

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from runbook.errors import AppLocked, EndpointUnreachable, NotFound, RunbookError, TunnelFailed
 from runbook.events import emit
 from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change
 from runbook.services.marathon import groups
 from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.marathon.client import AppChange, Marathon

@@ -11,7 +11,7 @@ from functools import cached_property
 from runbook.findings import Finding
 from runbook.remote.hosts import Output
 from runbook.remote.probes import LISTENERS, OWN_NAMES, Listener, listeners, timed, values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.config import (

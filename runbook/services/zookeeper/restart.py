@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 
 from runbook.errors import StepFailed
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import MASK, mask_arguments
-from runbook.services.common.launch import DaemonProcess, Launch, LaunchQuery, NextStart, hidden
-from runbook.services.common.start_script import UNKNOWN, Shell
+from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery, NextStart, hidden
+from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.zookeeper.config import PROCESS, zoo_cfg_path
 from runbook.site import Site
 

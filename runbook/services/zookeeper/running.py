@@ -10,9 +10,9 @@ from runbook.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import COMMAND_OF, values
-from runbook.remote.shell import facts, quote
-from runbook.remote.step import state_path
-from runbook.services.common.daemon import started_at
+from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.steps import started_at
 from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
 from runbook.remote.diff import Differences
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.shell import Facts, facts, quote
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.shell import Facts, facts, quote
 from runbook.services.common.machines import MachineReport
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import boot, process

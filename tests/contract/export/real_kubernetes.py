@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from rehearsal.waiting import until
 from runbook.errors import ServiceError
-from runbook.services.common.http import Answer, Endpoint, Timeouts
+from runbook.services.common.http.client import Answer, Endpoint, Timeouts
 
 _TOKEN = "token-of-the-test"
 _HEADERS = {"Authorization": f"Bearer {_TOKEN}"}

@@ -14,7 +14,8 @@ import pytest
 import real_kubernetes
 from export_samples import PASSWORD, docker
 
-from runbook.export import run, sources
+from runbook.export import run
+from runbook.export.reading import sources
 
 pytestmark = [
     pytest.mark.timeout(1800),  # the first test installs the programs

@@ -18,9 +18,10 @@ import yaml
 from export_samples import PASSWORD, PLAIN, SAMPLES, docker
 from real_kubernetes import dry_run
 
-from runbook.export import run, sources
-from runbook.export.report import ExportReport
-from runbook.services.common.http import Endpoint
+from runbook.export import run
+from runbook.export.reading import sources
+from runbook.export.report.result import ExportReport
+from runbook.services.common.http.client import Endpoint
 
 pytestmark = [
     pytest.mark.timeout(1800),  # the first test installs the programs

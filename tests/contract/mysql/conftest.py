@@ -13,7 +13,7 @@ from fleet import keep_state_at_home, running
 from mysql_bench import OPTIONS, ROOT, Bench
 from real_mysql import Mysqld, installation
 
-from runbook.operations.backup import database
+from runbook.operations.backup.database import part as database
 from runbook.remote.hosts import Hosts
 from runbook.services.mysql import console
 from runbook.services.mysql.dumps import ContainedServer

@@ -16,7 +16,7 @@ from real_mysql import Mysqld
 from sshserver import SshServer
 
 from rehearsal.waiting import until
-from runbook.operations.backup.database import DatabasePart
+from runbook.operations.backup.database.part import DatabasePart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
 from runbook.secrets import Secret

@@ -21,14 +21,14 @@ from mysql_bench import OPTIONS, Bench
 from rehearsal.waiting import until
 from runbook import events
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
-from runbook.operations.backup.database_holding import HeldTables
-from runbook.operations.backup.database_saved import SavedDatabase
-from runbook.operations.backup.database_saving import DatabaseSaver
-from runbook.operations.backup.database_staging import Staging
-from runbook.operations.backup.database_switch import TableSwitch
+from runbook.operations.backup.database.holding import HeldTables
+from runbook.operations.backup.database.saved import SavedDatabase
+from runbook.operations.backup.database.saving import DatabaseSaver
+from runbook.operations.backup.database.staging import Staging
+from runbook.operations.backup.database.switch import TableSwitch
 from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.undo import Undo
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.modes import Mode
 from runbook.services.mysql import console, locks
 from runbook.services.mysql.connections import ClientNames

@@ -29,7 +29,7 @@ from registry_daemon import (
 )
 
 from runbook.errors import BackupError, EndpointUnreachable, StepFailed
-from runbook.operations.backup.registry import RegistryPart, SavedRegistry
+from runbook.operations.backup.registry.part import RegistryPart, SavedRegistry
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.move_registry.steps import all_tags, tags_of
 from runbook.remote.hosts import Hosts

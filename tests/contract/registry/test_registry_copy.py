@@ -9,7 +9,7 @@ from registry_daemon import Pusher, digest, layer, running
 
 from runbook.errors import DigestMismatch
 from runbook.operations.move_registry.steps import CopiedTags, tags_of
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.services.registry import Registry
 from runbook.steps import api

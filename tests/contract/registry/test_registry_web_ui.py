@@ -14,7 +14,7 @@ from registry_daemon import Pusher, layer, running
 
 from rehearsal.doubles.registry_web.server import Server, Settings
 from runbook.secrets import Secret
-from runbook.services.common.http import Endpoint
+from runbook.services.common.http.client import Endpoint
 from runbook.services.registry import Registry
 from runbook.services.registry_web.checks import compare
 from runbook.services.registry_web.client import read_listing

@@ -17,7 +17,7 @@ from kubernetes.cluster import Cluster
 
 from probe_app.definitions import FILE_PORT, IMAGE, PREFIX, SECRET
 from rehearsal import Lab
-from runbook.export.report import ExportReport
+from runbook.export.report.result import ExportReport
 from runbook.services.marathon.client import Marathon
 
 Facts = dict[str, str]

@@ -17,9 +17,10 @@ from probe_app.platforms import Facts, OnCompose, OnKubernetes, OnMarathon, Plat
 from rehearsal import Lab, image
 from rehearsal.archive import Entry, pack, tree
 from rehearsal.waiting import concurrently, until
-from runbook.export import run, sources
+from runbook.export import run
 from runbook.export.model import SANDBOX
-from runbook.export.report import ExportReport
+from runbook.export.reading import sources
+from runbook.export.report.result import ExportReport
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.site import Site

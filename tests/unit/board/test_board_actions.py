@@ -9,7 +9,7 @@ from fake_marathon import FakeMarathon, marathon_site
 
 from runbook.board.actions import KillTask, Restart, RollBack, Scale
 from runbook.errors import AppLocked, GateRefused, StepFailed
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.services.marathon.client import Marathon

@@ -22,7 +22,7 @@ from runbook.board.state import MesosState, decode_state
 from runbook.errors import EndpointUnreachable, ParameterError
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 
 
 @pytest.fixture(scope="module")

@@ -31,7 +31,7 @@ from runbook.facts import Unknown
 from runbook.facts.docker import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.remote.hosts import Hosts
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
 

@@ -15,8 +15,8 @@ from nbformat.v4 import new_code_cell, new_notebook
 from notebook_runs import FIXTURES
 from open_site import opened
 
-from runbook.rollout.engine import RunbookEngine
-from runbook.rollout.kernel import NotebookKernel
+from runbook.rollout.kernels.engine import RunbookEngine
+from runbook.rollout.kernels.kernel import NotebookKernel
 
 ROOT = Path(__file__).parents[3]
 

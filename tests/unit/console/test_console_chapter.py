@@ -19,9 +19,9 @@ from runbook.outcomes import Outcome
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun
 from runbook.records import journal, record, verification
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change
-from runbook.rollout.lock import Holder, SiteLock
+from runbook.rollout.locks.lock import Holder, SiteLock
 from runbook.services.registry import Registry
 from runbook.services.registry.garbage import CollectGarbage, Garbage, GarbageBlob
 from runbook.services.registry.tags import DeleteImage

@@ -14,7 +14,7 @@ from export_samples import POD, SAMPLES, docker
 from loopback import Loopback, Piece, Request, answer
 
 from runbook.cli import main
-from runbook.operations.backup.apps import ENTRY
+from runbook.operations.backup.apps.part import ENTRY
 from runbook.store import Recipients, Store
 
 DIGEST = "sha256:" + "a" * 64

@@ -11,7 +11,8 @@ from loopback import Loopback, answer
 
 from runbook.cli import main
 from runbook.errors import ParameterError
-from runbook.export import compare, sources
+from runbook.export import compare
+from runbook.export.reading import sources
 from runbook.site import Site
 
 COMMAND = {"protocol": "COMMAND", "command": {"value": "true"}}

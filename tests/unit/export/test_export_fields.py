@@ -22,8 +22,8 @@ from runbook.export import run
 from runbook.export.decisions import Decisions
 from runbook.export.ledger import FORGOTTEN, dotted, leaves
 from runbook.export.plan import plan
-from runbook.export.report import ExportReport
-from runbook.export.sources import SourceContent
+from runbook.export.reading.sources import SourceContent
+from runbook.export.report.result import ExportReport
 from runbook.export.yaml_text import documents
 from runbook.site.source import ParameterFile
 

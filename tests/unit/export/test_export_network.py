@@ -18,8 +18,8 @@ from runbook.export import addresses, run
 from runbook.export.decisions import Decisions
 from runbook.export.model import SANDBOX, ImageFacts, TaskSockets
 from runbook.export.plan import plan
-from runbook.export.sources import SourceContent
-from runbook.export.survey import ask, survey_of
+from runbook.export.reading.sources import SourceContent
+from runbook.export.reading.survey import ask, survey_of
 from runbook.facts.docker import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.facts.listeners import ListeningSockets

@@ -12,9 +12,10 @@ import yaml
 from export_samples import Json, docker
 
 from runbook.errors import BackupError
-from runbook.export import run, sources
+from runbook.export import run
 from runbook.export.decisions import template
-from runbook.export.report import ExportReport
+from runbook.export.reading import sources
+from runbook.export.report.result import ExportReport
 from runbook.operations.bundle.archive import Member
 from runbook.operations.bundle.screening import require_no_secrets
 

@@ -13,8 +13,9 @@ from typing import Any
 import pytest
 from export_samples import PASSWORD, docker
 
-from runbook.export import run, sources
-from runbook.export.report import ExportReport
+from runbook.export import run
+from runbook.export.reading import sources
+from runbook.export.report.result import ExportReport
 
 
 @pytest.fixture(autouse=True)

@@ -23,9 +23,9 @@ from runbook.facts.packages import RpmVersion
 from runbook.facts.processes import Processes
 from runbook.facts.system import ReaderId
 from runbook.facts.units import Unit
-from runbook.remote import fetching
+from runbook.remote.engine import fetching
 from runbook.remote.modes import Mode, Status
-from runbook.services.common.daemon import BlockUnitStart
+from runbook.services.common.daemon.steps import BlockUnitStart
 
 PROGRAMS = {
     DockerInfo(): ("docker",),

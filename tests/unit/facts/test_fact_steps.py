@@ -13,8 +13,8 @@ from given_facts import printing
 from runbook.errors import ApplyFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import FileText
+from runbook.remote.engine.step import Change, FactStep, ProbedState
 from runbook.remote.modes import Mode, Status
-from runbook.remote.step import Change, FactStep, ProbedState
 from runbook.services.guarding.step import JudgedStep
 
 

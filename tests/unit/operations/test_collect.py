@@ -24,7 +24,7 @@ from runbook.operations.collect.masking import masked
 from runbook.operations.collect.sources import ALWAYS, HostSource, sources, variables
 from runbook.operations.collect.timeline import HostClock, incidents
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.shell import Piece
+from runbook.remote.ssh.shell import Piece
 
 PAYLOADS = Path(__file__).parents[2] / "payloads"
 UNTIL = datetime(2026, 12, 1, tzinfo=UTC).timestamp()

@@ -18,8 +18,8 @@ from runbook.errors import EndpointUnreachable, HostUnreachable, NoLeader, Param
 from runbook.operations.lost import LostHosts
 from runbook.operations.members.transition import Transition
 from runbook.operations.move_registry import MoveRegistry
-from runbook.remote import routes
-from runbook.remote.connection import Gateway
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.connection import Gateway
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.election import Election, MasterRecord, MasterView

@@ -16,8 +16,8 @@ from runbook.operations.lost import LostHosts
 from runbook.operations.move_registry import MoveRegistry, chapter
 from runbook.operations.move_registry.steps import AppImage, CopiedTags, ImageName, tags_of
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon

@@ -27,13 +27,13 @@ from runbook.errors import GateRefused, ParameterError
 from runbook.fleet import sites as fleet_sites
 from runbook.fleet.order import FleetOrder
 from runbook.records import notification
-from runbook.remote import routes
-from runbook.remote.gates import Approval
-from runbook.remote.login import Login
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
-from runbook.rollout import ensemble_lock
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.login import Login
+from runbook.rollout.locks import ensemble_lock
 from runbook.secrets import Secret
-from runbook.services.common.protection import Protection
+from runbook.services.common.daemon.protection import Protection
 from runbook.services.marathon.apps import app_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import mysql_app

@@ -10,8 +10,8 @@ READS = re.compile(r"/proc/|\brpm -[qV]|\bsystemctl (show|is-active|is-enabled)|
 
 OWN_READERS = """
 operations.adopt.survey
-operations.backup.data_directory
-operations.backup.scratch_zookeeper
+operations.backup.data.directory
+operations.backup.znodes.scratch_zookeeper
 operations.backup.software.archives
 operations.backup.software.inventory
 operations.backup.software.packages
@@ -19,10 +19,10 @@ operations.cluster_check.hosts
 operations.collect.sources
 operations.drills.faults
 remote.probes
-remote.shell
-services.common.daemon
-services.common.daemon_drift
-services.common.launch
+remote.ssh.shell
+services.common.daemon.steps
+services.common.daemon.drift
+services.common.daemon.launch
 services.common.logs
 services.common.machines
 services.docker.client

@@ -11,7 +11,7 @@ from mysql_site import site as mysql_site
 from scripts_sent import asked
 
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.shell import Piece
+from runbook.remote.ssh.shell import Piece
 from runbook.services.common import logs
 from runbook.services.docker import diagnose
 from runbook.services.docker.client import PROBE

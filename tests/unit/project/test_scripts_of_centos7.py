@@ -28,7 +28,7 @@ from scripts_sent import (
     strings_of_sh,
 )
 
-from runbook.services.common import launch
+from runbook.services.common.daemon import launch
 
 PARSERS = {**SHELLS, "busybox": ["busybox", "ash"]}
 """dash, bash in POSIX mode, the bash 4.2 in RUNBOOK_OLD_BASH, if it is set, and the ash of busybox."""
@@ -59,13 +59,13 @@ def test_every_read_only_script_is_checked() -> None:
 def test_only_the_core_creates_pieces() -> None:
     """So a script belongs to a step, to `Hosts.run`, or to those that `collected` lists."""
     assert calls("Piece") == {
-        "remote.engine.HostRun._pieces",
+        "remote.engine.run.HostRun._pieces",
         "remote.hosts.Hosts.run.run_on",
         "remote.queries.probe_pieces",
-        "remote.relay._run",
-        "remote.session.SshSession._sha256_of",
-        "remote.streams._Stream.start",
-        "services.common.addresses._resolved_on",
+        "remote.ssh.relay._run",
+        "remote.ssh.session.SshSession._sha256_of",
+        "remote.ssh.streams._Stream.start",
+        "services.common.daemon.addresses._resolved_on",
     }
 
 

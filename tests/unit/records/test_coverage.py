@@ -18,9 +18,9 @@ from runbook.records.pruning import Pruning
 from runbook.records.record import RECORD, REPORT
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
-from runbook.rollout import resuming
-from runbook.rollout.resuming import Resumption
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming import attempts as resuming
+from runbook.rollout.resuming.attempts import Resumption
+from runbook.rollout.resuming.scope import Scope
 from runbook.site import Site
 
 FORMAT_3 = Path(__file__).parents[2] / "payloads" / "records" / "20261226T011215Z-practice-403e3b"

@@ -18,7 +18,7 @@ import runbook
 from runbook import settings
 from runbook.errors import ApplyFailed, RunbookError
 from runbook.records import notification
-from runbook.services.common import http
+from runbook.services.common.http import client as http
 
 EXAMPLES = blocks(DOCS / "reference/interface.md", "python")
 

@@ -18,7 +18,7 @@ from runbook.remote.modes import Mode
 from runbook.services import marathon as marathon_package
 from runbook.services import mesos as mesos_package
 from runbook.services import registry as registry_package
-from runbook.services.common.http import Answer
+from runbook.services.common.http.client import Answer
 from runbook.site import Site
 
 marathon: Any = marathon_package

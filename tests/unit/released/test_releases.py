@@ -28,8 +28,8 @@ from runbook.chapter import Chapter
 from runbook.errors import LockHeld, RunbookError
 from runbook.fleet import FleetRun
 from runbook.rollout import outline
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock_files import VARIABLE, LockFiles
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock_files import VARIABLE, LockFiles
 from runbook.site import Site
 
 ROOT = Path(__file__).parents[3]

@@ -16,8 +16,8 @@ from runbook import events, settings
 from runbook.cli import main
 from runbook.errors import GateRefused, ParameterError
 from runbook.records.approvals import DIRECTORY, PendingApproval, SecondApproval
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.signing import keys
 from runbook.site import GATES, Site
 

@@ -10,9 +10,9 @@ import pytest
 
 from runbook.concurrency import poll
 from runbook.errors import BackupError, HostUnreachable
-from runbook.remote import channels
-from runbook.remote.shell import Piece
-from runbook.remote.streams import Dialogue, read_stream, serving, write_stream
+from runbook.remote.ssh import channels
+from runbook.remote.ssh.shell import Piece
+from runbook.remote.ssh.streams import Dialogue, read_stream, serving, write_stream
 
 
 def fail_to_send(session, monkeypatch, kind):

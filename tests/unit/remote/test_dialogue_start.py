@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from runbook.remote import streams
+from runbook.remote.ssh import streams
 
 
 def test_interrupted_wait_for_the_lock_closes_the_channel(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,13 +13,13 @@ from fleet import Fleet
 
 from runbook import events
 from runbook.errors import GateRefused
-from runbook.remote.consent import Consent
-from runbook.remote.gate_request import GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change
-from runbook.rollout.approving import Approving
-from runbook.rollout.reviewed_plan import ReviewedPlan
+from runbook.rollout.approvals.approving import Approving
+from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.steps import Command, File, api
 
 HOSTS = 1

@@ -14,10 +14,10 @@ import pytest
 from runbook import events
 from runbook.errors import GateRefused, ParameterError
 from runbook.interactive import operator
-from runbook.remote import gates
-from runbook.remote.gate_dialog import answer_html
-from runbook.remote.gate_request import RECORDED, GateAnswer, GateRequest
-from runbook.remote.gates import Approval, mismatch
+from runbook.remote.gates import approval as gates
+from runbook.remote.gates.approval import Approval, mismatch
+from runbook.remote.gates.dialog import answer_html
+from runbook.remote.gates.request import RECORDED, GateAnswer, GateRequest
 from runbook.site import ApprovalParameters, Site
 
 NAME, QUESTION = "restart-docker", "restart docker on node1"
@@ -174,7 +174,7 @@ def test_an_invalid_approval_is_refused(entry: str, expected: str) -> None:
 def test_a_typed_approval_needs_the_required_reason(
     typed: list[str], answer: GateAnswer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from runbook.remote import gate_dialog
+    from runbook.remote.gates import dialog as gate_dialog
 
     answers = iter(typed)
     monkeypatch.setattr("builtins.input", lambda prompt: next(answers))
@@ -201,7 +201,7 @@ def test_a_person_is_asked_for_what_was_not_approved_in_advance(
         return GateAnswer(False, "button", "not today")
 
     monkeypatch.setattr(gates, "is_interactive", lambda: True)
-    monkeypatch.setattr("runbook.remote.gate_dialog.ask_person", ask_person)
+    monkeypatch.setattr("runbook.remote.gates.dialog.ask_person", ask_person)
     with pytest.raises(GateRefused, match="was not approved") as refused:
         Approval(yes=True, require_reason=True).ask(NAME, QUESTION)
     assert asked == [(NAME, True)]

@@ -21,14 +21,15 @@ from runbook.errors import ApplyFailed, AuthenticationRefused, CheckFailed, Gate
 from runbook.hashing import sha256
 from runbook.records.choices import choices_of
 from runbook.records.history import History
-from runbook.remote import engine, session
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.choices import Choices
+from runbook.remote.engine import run as engine
+from runbook.remote.engine.choices import Choices
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.targets import Limit, Targets
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
-from runbook.remote.step import Change, Step
-from runbook.remote.targets import Limit, Targets
+from runbook.remote.ssh import session
 from runbook.site import HostParameters
 from runbook.steps import Command, File, Package, Rpm, Service
 

@@ -10,9 +10,9 @@ import pytest
 from fleet import Fleet
 
 from runbook.outcomes import of_event
+from runbook.remote.engine.step import Change
 from runbook.remote.modes import Mode, Status
-from runbook.remote.shell import facts
-from runbook.remote.step import Change
+from runbook.remote.ssh.shell import facts
 from runbook.steps import Command
 from runbook.steps.units import ReportOnlyStep
 

@@ -13,9 +13,9 @@ from fleet import Fleet, ask, host_key, rsa_key, running
 from sshserver import SshServer
 
 from runbook.errors import HostKeyChanged, HostKeyRevoked, HostKeyUnknown, HostUnreachable
-from runbook.remote.known_hosts import HostKeyPolicy, fingerprint, known_keys
-from runbook.remote.login import Login
-from runbook.remote.session import SshSession
+from runbook.remote.ssh.known_hosts import HostKeyPolicy, fingerprint, known_keys
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
 
 
 def entry(key: paramiko.PKey) -> str:

@@ -21,10 +21,10 @@ from sshserver import Faults, SshServer
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import AuthenticationRefused, HostKeyUnknown, HostUnreachable, LoginShellFailed
-from runbook.remote import session as session_module
-from runbook.remote.connection import Gateway, connect
-from runbook.remote.login import Login
-from runbook.remote.session import SshSession
+from runbook.remote.ssh import session as session_module
+from runbook.remote.ssh.connection import Gateway, connect
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
 
 OLD = ["old", "new"]
 """An sshd of OpenSSH 6.6.1, and one that announces the algorithms that it supports."""

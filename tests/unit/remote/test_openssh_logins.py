@@ -19,9 +19,9 @@ from sshserver import CertifiedKey
 
 from runbook.concurrency import poll
 from runbook.errors import AuthenticationRefused, HostKeyRevoked, HostKeyUnknown, HostUnreachable
-from runbook.remote.connection import connect
-from runbook.remote.login import Login
-from runbook.remote.transport import private_key
+from runbook.remote.ssh.connection import connect
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.transport import private_key
 from runbook.site import Site
 
 PASSPHRASE = "correct horse battery"

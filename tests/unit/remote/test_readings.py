@@ -19,8 +19,8 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Mode, Status
 from runbook.remote.read_ahead import Reads
-from runbook.rollout.interval import Span
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming.interval import Span
+from runbook.rollout.resuming.scope import Scope
 from runbook.site import HostParameters, Site
 from runbook.steps import Command
 

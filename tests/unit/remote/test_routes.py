@@ -21,14 +21,14 @@ import runbook
 from runbook.concurrency import poll
 from runbook.errors import EndpointUnreachable, ForwardingForbidden, LockUnavailable, TunnelFailed
 from runbook.operations.status import ClusterStatus
-from runbook.remote import routes
 from runbook.remote.presence import Presence, listening, presence_of
-from runbook.remote.routed_kazoo import KazooClient
-from runbook.rollout.ensemble_lock import EnsembleLock, accepts_connections
-from runbook.rollout.holder import Holder
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.routed_kazoo import KazooClient
+from runbook.rollout.locks.ensemble_lock import EnsembleLock, accepts_connections
+from runbook.rollout.locks.holder import Holder
 from runbook.secrets import Secret
-from runbook.services.common.addresses import ip_of
-from runbook.services.common.http import Endpoint, Timeouts
+from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.client import Account, MySqlServer
@@ -347,12 +347,12 @@ CONNECTING = (
     *("kazoo.client.KazooClient", "pymysql.connect", "ssl.get_server_certificate", "asyncio.open_connection"),
 )
 ALLOWED = {
-    ("remote/routes.py", "socket.create_connection"): "the one function",
+    ("remote/ssh/routes.py", "socket.create_connection"): "the one function",
     ("services/mysql/client.py", "pymysql.connect"): "with defer_connect",
     ("signing/timestamps.py", "requests.post"): "a timestamp authority is no service of the cluster",
     ("sockets.py", "socket.socket"): "listens",
     ("fleet/cluster.py", "socket.socket"): "asks the kernel for the route to the scheduler, and sends nothing",
-    ("rollout/fork_server.py", "socket.socket"): "an inherited Unix socket",
+    ("rollout/kernels/fork_server.py", "socket.socket"): "an inherited Unix socket",
 }
 
 
@@ -379,5 +379,5 @@ def test_only_one_function_connects_to_services() -> None:
         for call in calls(path.read_text())
         if call in CONNECTING
     }
-    assert found - ALLOWED.keys() == set(), "connect with runbook.remote.routes.open_connection"
-    assert ("remote/routes.py", "socket.create_connection") in found
+    assert found - ALLOWED.keys() == set(), "connect with runbook.remote.ssh.routes.open_connection"
+    assert ("remote/ssh/routes.py", "socket.create_connection") in found

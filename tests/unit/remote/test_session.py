@@ -9,8 +9,8 @@ from fleet import Fleet, ask, connect_late, deadline_at, soon, within
 from sshserver import Faults, SshServer
 
 from runbook.errors import HostTimeout, HostUnreachable
-from runbook.remote.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
-from runbook.remote.shell import Frame, Piece
+from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
+from runbook.remote.ssh.shell import Frame, Piece
 
 
 def test_pieces_run_in_one_execution_over_one_connection(server: SshServer, session: SshSession) -> None:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from local_host import PRESENT, SHELLS, LocalHost
 
 from runbook.errors import StepFailed
-from runbook.remote.shell import (
+from runbook.remote.ssh.shell import (
     Frame,
     Piece,
     Transcript,

@@ -13,8 +13,8 @@ from test_sudo import DOUBLE, PASSWORD
 from runbook import events
 from runbook.concurrency import poll
 from runbook.errors import BackupError, BecomeFailed, HostTimeout, HostUnreachable, StepFailed
-from runbook.remote.session import SshSession
-from runbook.remote.streams import CHUNK, read_stream, serving, write_stream
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.streams import CHUNK, read_stream, serving, write_stream
 
 DATA = random.Random(1).randbytes(3 * CHUNK + 17)
 PLACE = "cat > part && input_complete && mv part file && echo placed"

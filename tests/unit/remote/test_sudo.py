@@ -11,9 +11,9 @@ from fleet import Fleet, ask, soon
 from sshserver import Faults, SshServer
 
 from runbook.errors import BecomeFailed
-from runbook.remote.session import ConnectionLost
-from runbook.remote.shell import Piece
-from runbook.remote.sudo import SUDO
+from runbook.remote.ssh.session import ConnectionLost
+from runbook.remote.ssh.shell import Piece
+from runbook.remote.ssh.sudo import SUDO
 
 DOUBLE = """
 if [ -e "$HOME/requiretty" ] && ! (: </dev/tty) 2>/dev/null; then

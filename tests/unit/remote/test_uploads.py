@@ -11,10 +11,10 @@ from fleet import ask, connect_late, soon, within
 from sshserver import Faults, SshServer
 
 from runbook.errors import StepFailed
-from runbook.remote.session import ConnectionLost, DeadlinePassed, SshSession
-from runbook.remote.shell import Frame
-from runbook.remote.step import Upload
-from runbook.remote.uploads import placing
+from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, SshSession
+from runbook.remote.ssh.shell import Frame
+from runbook.remote.ssh.state_directory import Upload
+from runbook.remote.ssh.uploads import placing
 
 CONTENT = bytes(range(256)) * 3000
 SHA256 = hashlib.sha256(CONTENT).hexdigest()

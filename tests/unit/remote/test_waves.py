@@ -14,13 +14,13 @@ from fleet import Fleet
 from runbook import events, secrets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused, LockHeld, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.consent import Consent
 from runbook.remote.diff import unified_diff
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.remote.gates import ROUNDS, Approval
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.targets import Targets
+from runbook.remote.gates.approval import ROUNDS, Approval
+from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.modes import Mode, Status
-from runbook.remote.step import Change, Step
-from runbook.remote.targets import Targets
 from runbook.steps import api
 from tests.unit.steps.test_api_step import Service, Value
 

@@ -14,7 +14,8 @@ from sample_records import SITE, small
 
 from runbook.records import closing, record
 from runbook.remote.modes import Mode
-from runbook.rollout import anchors, ensemble_lock
+from runbook.rollout import anchors
+from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.recording import Recording
 from runbook.site import Site
 

@@ -24,8 +24,8 @@ from rich.console import Console
 from runbook.cli import main
 from runbook.hashing import file_sha256
 from runbook.records import journal
-from runbook.remote.gate_request import GateAnswer
-from runbook.rollout.terminal import Terminal
+from runbook.remote.gates.request import GateAnswer
+from runbook.rollout.approvals.terminal import Terminal
 
 CELLS = ('chapter.end("tag-*", "delete-tag")', 'chapter.end("task-*", "kill-task")')
 

@@ -12,12 +12,12 @@ from notebook_runs import SITE, kernel_environment
 
 from runbook.cli import main
 from runbook.records import record
-from runbook.rollout import resuming
+from runbook.rollout.resuming import attempts as resuming
 from tests.unit.rollout.test_approving import Cluster
 
 CHOOSE = """\
 from pathlib import Path
-from runbook.remote.choices import record_choice
+from runbook.remote.engine.choices import record_choice
 
 assert not Path("broken").exists()
 with chapter.section("0.1", "Choose"):

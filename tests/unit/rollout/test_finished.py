@@ -7,8 +7,8 @@ from pathlib import Path
 from sample_records import begin, chapter, section, step, write
 
 from runbook.records import closing
+from runbook.remote.engine.prediction import unknown_until
 from runbook.remote.modes import Mode
-from runbook.remote.prediction import unknown_until
 from runbook.rollout.finished import Finished
 
 

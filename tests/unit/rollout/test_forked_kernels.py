@@ -15,11 +15,11 @@ from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_notebook
 
 import runbook
-from runbook.rollout.engine import RunbookEngine
-from runbook.rollout.fork_server import ForkServer
-from runbook.rollout.forked_kernels import ForkedProvisioner
-from runbook.rollout.kernel import NotebookKernel
-from runbook.rollout.kernelspecs import KERNEL
+from runbook.rollout.kernels.engine import RunbookEngine
+from runbook.rollout.kernels.fork_server import ForkServer
+from runbook.rollout.kernels.forked_kernels import ForkedProvisioner
+from runbook.rollout.kernels.kernel import NotebookKernel
+from runbook.rollout.kernels.kernelspecs import KERNEL
 
 PROBE = """
 import asyncio, json, os, random, signal, sys, threading

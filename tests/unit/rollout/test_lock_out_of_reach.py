@@ -12,12 +12,13 @@ from fleet import Fleet, running
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.errors import LockUnavailable, TunnelFailed
-from runbook.remote import routed_kazoo, serving
+from runbook.remote import serving
 from runbook.remote.hosts import Output
 from runbook.remote.presence import Presence
-from runbook.rollout import ensemble_lock
-from runbook.rollout.ensemble_lock import EnsembleLock
-from runbook.rollout.holder import Holder
+from runbook.remote.ssh import routed_kazoo
+from runbook.rollout.locks import ensemble_lock
+from runbook.rollout.locks.ensemble_lock import EnsembleLock
+from runbook.rollout.locks.holder import Holder
 from tests.unit.remote.test_routes import replying, service
 
 FAILURES = {"drops": TimeoutError(), "rejects": ConnectionRefusedError(), "tunnel": TunnelFailed("no tunnel")}

@@ -20,9 +20,11 @@ from runbook.fleet.reviewed import as_rollout
 from runbook.records import record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
-from runbook.rollout import last_plan, loaded, resuming
+from runbook.rollout import loaded
+from runbook.rollout.approvals import last_plan
+from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.rollout.notebooks import Notebook, further_sources
-from runbook.rollout.reviewed_plan import ReviewedPlan
+from runbook.rollout.resuming import attempts as resuming
 from runbook.rollout.supervision import Terms
 from runbook.site import Site
 from tests.unit.rollout.test_approving import Cluster

@@ -18,9 +18,11 @@ from runbook.cli import main
 from runbook.errors import LockHeld, RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
-from runbook.rollout import engine, lock_files, run
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
+from runbook.rollout import run
+from runbook.rollout.kernels import engine
+from runbook.rollout.locks import lock_files
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 
 # Rollouts in kernels, each read by several tests.

@@ -17,7 +17,7 @@ from papermill.cli import papermill
 from runbook import secrets
 from runbook.errors import ParameterError, RecordError
 from runbook.interactive import is_interactive
-from runbook.rollout.engine import RunbookEngine, parameters_of, refuse_unknown
+from runbook.rollout.kernels.engine import RunbookEngine, parameters_of, refuse_unknown
 
 # papermill runs chapters, with its own engine or with this one
 

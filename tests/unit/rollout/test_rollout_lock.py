@@ -22,10 +22,10 @@ from runbook.errors import LockHeld
 from runbook.records import lock_notes
 from runbook.remote import serving
 from runbook.remote.presence import Presence
-from runbook.rollout import ensemble_lock, lock, lock_files
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
-from runbook.rollout.lock_files import holder_of, read_holder
+from runbook.rollout.locks import ensemble_lock, lock, lock_files
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
+from runbook.rollout.locks.lock_files import holder_of, read_holder
 from runbook.site import Site
 
 SITE = Path(__file__).parents[1] / "notebooks" / "site.yml"
@@ -34,8 +34,8 @@ THEIRS = Holder.here("theirs")
 OTHER = """
 import sys
 from runbook.errors import LockHeld
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 site = Site.load(sys.argv[1])
 print("ready", flush=True)

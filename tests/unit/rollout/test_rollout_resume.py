@@ -22,7 +22,7 @@ from runbook.records import journal, record
 from runbook.records.statement import VERIFICATION, derive
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
-from runbook.rollout.lock_files import holder_of
+from runbook.rollout.locks.lock_files import holder_of
 from runbook.rollout.request import RolloutRequest
 from runbook.site import Site
 

@@ -18,7 +18,7 @@ from runbook.cli import main
 from runbook.errors import LockHeld
 from runbook.records import record
 from runbook.records.verification import verify
-from runbook.rollout.lock_files import holder_of
+from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
 
 PROGRAM = """

@@ -10,12 +10,12 @@ from notebook_runs import SITE
 
 from runbook.errors import ParameterError
 from runbook.outcomes import Outcome
-from runbook.remote.targets import Limit, Targets
-from runbook.rollout import scope
-from runbook.rollout.interval import Span
+from runbook.remote.engine.targets import Limit, Targets
 from runbook.rollout.notebooks import Notebook
-from runbook.rollout.scope import Completed, Scope
-from runbook.services.common.addresses import CONNECTION_ROLES
+from runbook.rollout.resuming import scope
+from runbook.rollout.resuming.interval import Span
+from runbook.rollout.resuming.scope import Completed, Scope
+from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.syslog.steps import ROLES as SYSLOG_ROLES
 from runbook.site import Site
 

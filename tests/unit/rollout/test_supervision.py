@@ -14,9 +14,9 @@ from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.rollout import supervision
-from runbook.rollout.ensemble_lock import EnsembleLock
-from runbook.rollout.holder import Holder
-from runbook.rollout.lock import SiteLock
+from runbook.rollout.locks.ensemble_lock import EnsembleLock
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.supervision import Supervisor, Terms, supervising
 from runbook.site import Site
 

@@ -14,8 +14,7 @@ from zookeeper_payloads import site, site_in
 
 from runbook.concurrency import poll
 from runbook.errors import StepFailed
-from runbook.remote import step as step_module
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService
 from runbook.services.registry.steps import docker_service
@@ -117,7 +116,7 @@ echo $! > zookeeper_server.pid"""
 
 @pytest.mark.parametrize("shell", PRESENT)
 def test_the_heap_of_a_login_survives_a_restart(tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(step_module, "STATE_DIR", f"{tmp_path}/state")
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
     for name, text in {"zkServer.sh": ZKSERVER, "java": "read -r _ < forever", "systemctl": ":"}.items():
         write_program(tmp_path / "bin", name, text)
     os.mkfifo(tmp_path / "forever")

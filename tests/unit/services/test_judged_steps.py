@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import StepFailed
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Step
 from runbook.services.docker.checks import MarathonTasks
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.workload import REMEMBER

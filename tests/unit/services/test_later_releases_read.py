@@ -20,7 +20,7 @@ from runbook.errors import StepFailed
 from runbook.operations.drain import ReturnSlaves
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.common.flags import Flags
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.known_failures import find_failures
 from runbook.services.marathon import checks, steps
 from runbook.services.marathon.client import InstanceView, Marathon

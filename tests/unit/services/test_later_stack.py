@@ -12,11 +12,11 @@ from mesos_site import site
 
 from runbook.findings import Severity
 from runbook.operations.adopt.apps import omitted_pods
-from runbook.operations.backup.znode_summary import StoredTasks
-from runbook.operations.backup.znode_tree import parsed
+from runbook.operations.backup.znodes.summary import StoredTasks
+from runbook.operations.backup.znodes.tree import parsed
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
-from runbook.remote.step import Change
-from runbook.services.common.flags import Flags, ForeignFlags
+from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.apps import differences, dropped_fields, without_fields
 from runbook.services.marathon.client import AppChange, Marathon

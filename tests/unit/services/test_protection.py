@@ -28,8 +28,8 @@ from runbook.operations.adopt.discovery import Access
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.protection import protected
 from runbook.operations.cluster_check import access
-from runbook.services.common.addresses import connection_file
-from runbook.services.common.protection import AsksForCredentials, Protection, UrlVariables, url_file
+from runbook.services.common.daemon.addresses import connection_file
+from runbook.services.common.daemon.protection import AsksForCredentials, Protection, UrlVariables, url_file
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon.checks import Instances, other_settings
 from runbook.services.marathon.client import Marathon

@@ -31,7 +31,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts, Output
 from runbook.remote.results import ApplyResult
 from runbook.secrets import Secret, redact
-from runbook.services.common.http import Answer, Endpoint
+from runbook.services.common.http.client import Answer, Endpoint
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry_web import chapter, diagnose
 from runbook.services.registry_web.checks import compare, queries_registry

@@ -9,7 +9,7 @@ from fake_marathon import marathon_site, site_of
 from loopback import Loopback, Request, answer
 from marathon_answers import JETTY
 
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.services.common.deployments import CLAIM, none_runs
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.guards import MasterGuard

@@ -22,9 +22,9 @@ from docs import versions as documentation
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change, Step
 from runbook.services.common.known_failures import find_failures
 from runbook.services.docker import steps as docker
 from runbook.services.guarding.step import SEPARATOR, JudgedStep

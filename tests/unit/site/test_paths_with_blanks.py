@@ -19,9 +19,9 @@ from local_host import LocalHost, write_program
 
 from runbook.errors import ParameterError
 from runbook.remote.hosts import Output
-from runbook.remote.shell import quote
+from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.start_script import Shell
 from runbook.services.common.host_data import host_data
-from runbook.services.common.start_script import Shell
 from runbook.services.mesos import reset
 from runbook.services.mesos.configuration import slave_settings
 from runbook.services.mysql.host import shares

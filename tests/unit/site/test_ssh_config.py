@@ -15,8 +15,8 @@ from runbook.cli import main
 from runbook.errors import ParameterError
 from runbook.operations.adopt import Access
 from runbook.records import record
-from runbook.remote.login import Login
 from runbook.remote.modes import Mode
+from runbook.remote.ssh.login import Login
 from runbook.site import Site, ssh_config
 from runbook.site.ssh_config import SshConfig
 from runbook.site.ssh_keywords import IGNORED, USED

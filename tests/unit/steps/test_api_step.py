@@ -8,9 +8,9 @@ import pytest
 
 from runbook import events
 from runbook.errors import ApplyFailed, EndpointUnreachable, GateRefused, StepFailed
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change
 from runbook.steps.api import ApiStep, run
 
 

@@ -16,8 +16,9 @@ from docker_payloads import CONTAINERS, IMAGE, TAG, archive, state
 from local_host import PRESENT, SHELLS, LocalHost
 
 from runbook.errors import StepFailed
-from runbook.remote.shell import Piece
-from runbook.remote.step import Change, artifact_path
+from runbook.remote.engine.step import Change
+from runbook.remote.ssh.shell import Piece
+from runbook.remote.ssh.state_directory import artifact_path
 from runbook.secrets import Secret
 from runbook.steps import containers, services
 from runbook.steps.containers import Container, published
@@ -547,7 +548,7 @@ esac
 
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
-    monkeypatch.setattr("runbook.remote.step.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setattr(services, "STEADY", 0.2)
     monkeypatch.setattr(containers, "START_TRIES", 2)
     directory = tmp_path / "bin"

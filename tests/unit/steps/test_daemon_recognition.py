@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from notebook_runs import SITE
 
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.site import Site
 from runbook.steps import Package, Service
 from runbook.steps.daemons import PROGRAMS, roles_of_service

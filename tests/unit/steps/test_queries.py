@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from local_host import LocalHost, one_line
 
+from runbook.remote.engine.step import Step
 from runbook.remote.queries import probe_pieces, setups
-from runbook.remote.shell import Piece, shared, shared_value
-from runbook.remote.step import Step
+from runbook.remote.ssh.shell import Piece, shared, shared_value
 from runbook.steps import File, Package, Service
 from runbook.steps.images import Image
 

@@ -19,8 +19,8 @@ from local_host import ME, MY_GROUP, LocalHost, one_line
 
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
-from runbook.remote.shell import Piece
-from runbook.remote.step import Step
+from runbook.remote.engine.step import Step
+from runbook.remote.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
 
 ROOT = os.getuid() == 0

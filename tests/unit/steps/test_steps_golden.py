@@ -16,7 +16,7 @@ import yaml
 from runbook import steps
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
-from runbook.remote.step import Change, Step
+from runbook.remote.engine.step import Change, Step
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 ARTIFACT = sha256(b"an RPM")

@@ -12,7 +12,7 @@ from local_host import PRESENT, SHELLS, LocalHost
 
 from runbook.errors import StepFailed
 from runbook.hashing import sha256
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.docker.steps import DOCUMENTS_COMMAND
 from runbook.steps.units import HIDE, PackagedUnit, SafePaths, command_probe, other_command

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import StepFailed
-from runbook.remote.step import ANYTHING
+from runbook.remote.engine.step import ANYTHING
 from runbook.services.docker.steps import DockerPackage
 from runbook.services.guarding.step import SEPARATOR, JudgedStep
 from runbook.steps import Package

@@ -13,8 +13,8 @@ from runbook.operations.backup.software.harvest import Harvest
 from runbook.operations.backup.software.inventory import UsedImage
 from runbook.operations.backup.software.parsing import parse_image, parse_zookeeper
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.shell import quote
-from runbook.remote.streams import read_stream
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.streams import read_stream
 from runbook.services.zookeeper.install import MARKER
 from runbook.site import Site
 

@@ -13,7 +13,7 @@ from runbook.concurrency import run_concurrently
 from runbook.operations.backup.software.rebuilding import REBUILT
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
-from runbook.remote.shell import facts, quote
+from runbook.remote.ssh.shell import facts, quote
 from runbook.site import HostParameters, Site
 from runbook.site.roles import ROLES
 from runbook.steps.images import ASK_DOCKER, familiar

@@ -25,9 +25,9 @@ from runbook.operations.backup.software.rebuilding import Rebuild, build_of
 from runbook.paths import open_regular
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
-from runbook.remote.shell import heredoc, quote
-from runbook.remote.step import state_path
-from runbook.remote.streams import CHUNK, read_stream
+from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.remote.ssh.streams import CHUNK, read_stream
 from runbook.steps.rpm_header import MAGIC, header_in
 from runbook.store.blobs import writing
 

@@ -27,7 +27,7 @@ from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import HOST, HostSurvey, zookeeper_url
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.shell import Piece
+from runbook.remote.ssh.shell import Piece
 from runbook.secrets import references
 from runbook.services.marathon.apps import differences
 from runbook.site import Site

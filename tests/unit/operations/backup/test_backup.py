@@ -41,12 +41,12 @@ from runbook.records import journal, record
 from runbook.records.history import History
 from runbook.records.section_history import SectionHistory
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.gate_request import GateRequest
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.rollout.approving import Approving
+from runbook.rollout.approvals.approving import Approving
+from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.rollout.request import RolloutRequest
-from runbook.rollout.reviewed_plan import ReviewedPlan
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store

@@ -17,7 +17,7 @@ from test_backup import FORMAT_1
 
 from runbook.errors import AppInvalid, BackupError, EndpointUnreachable, NoLeader
 from runbook.operations.backup.addresses import save_addresses
-from runbook.operations.backup.apps import AppDefinitions
+from runbook.operations.backup.apps.part import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection

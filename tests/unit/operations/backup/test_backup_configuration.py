@@ -22,7 +22,7 @@ from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.start_files import StartFiles, start_files
 from runbook.remote.hosts import Hosts
-from runbook.services.common.launch import LaunchQuery
+from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.registry.location import RegistrySettings
 from runbook.store import Backup, Recipients, Store
 
@@ -231,7 +231,7 @@ def test_host_that_cannot_be_read_is_lacking(
 def test_dead_host_fails_alone(
     part: ConfigurationPart, etc: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
+    monkeypatch.setattr("runbook.remote.ssh.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
     (tmp_path / "pair").mkdir()
     with running(tmp_path / "pair", 2) as pair, pair.hosts() as hosts:
         site = hosts.site.model_copy(update={"zookeeper": part.site.zookeeper})

@@ -18,8 +18,8 @@ from fleet import Fleet
 from sshserver import SshServer
 
 from runbook.errors import BackupError, CheckFailed, HostUnreachable, NotReady, StepFailed
-from runbook.operations.backup import data as data_part
-from runbook.operations.backup.data import DataPart
+from runbook.operations.backup.data import part as data_part
+from runbook.operations.backup.data.part import DataPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
@@ -304,7 +304,7 @@ def test_target_that_cannot_be_read_is_moved_aside(
 def test_dead_host_is_refused_by_the_plan(
     part: DataPart, second: Path, backup: Backup, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
+    monkeypatch.setattr("runbook.remote.ssh.session.SHORTEST_RETRY", 3600)  # a lost host is not awaited
     fleet["node2"].stop()
     with pytest.raises(HostUnreachable, match="restore the rest: --data /wiki, then --without data"):
         part.plan(backup)

@@ -12,7 +12,7 @@ from fake_marathon import parameters
 from stored_backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
 
 from runbook.errors import BackupError
-from runbook.operations.backup.database import DatabasePart
+from runbook.operations.backup.database.part import DatabasePart
 from runbook.operations.cluster_check import backups
 from runbook.operations.cluster_check.thresholds import Thresholds
 from runbook.remote.hosts import Hosts

@@ -30,17 +30,18 @@ from test_backup_apps import saved
 from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
 from runbook.facts.files import FileText
 from runbook.facts.units import Unit
-from runbook.operations.backup import znode_pipeline, znodes
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
-from runbook.operations.backup.znode_pipeline import ZnodePipeline
-from runbook.operations.backup.znode_tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
-from runbook.operations.backup.znodes import MarathonZnodes
-from runbook.remote import routed_kazoo
+from runbook.operations.backup.znodes import part as znodes
+from runbook.operations.backup.znodes import pipeline as znode_pipeline
+from runbook.operations.backup.znodes.part import MarathonZnodes
+from runbook.operations.backup.znodes.pipeline import ZnodePipeline
+from runbook.operations.backup.znodes.tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
 from runbook.remote.checks import CheckOutcome, require
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
-from runbook.remote.step import Change
+from runbook.remote.ssh import routed_kazoo
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon import restore_guard, steps

@@ -13,8 +13,8 @@ from saved_software import DOCKER, MESOS, tar, write_demanding_package, write_so
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.findings import Finding, Severity
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Output
-from runbook.remote.step import Change, Step
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos

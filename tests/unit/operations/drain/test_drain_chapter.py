@@ -16,12 +16,12 @@ from runbook.operations.drain import DrainSlaves, chapter
 from runbook.operations.drain.command import command_lock
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change
-from runbook.services.common.flags import Flags
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.forecast import Forecast
 from runbook.services.mesos.maintenance import MaintenanceMode, is_idle

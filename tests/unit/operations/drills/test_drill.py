@@ -16,8 +16,8 @@ from runbook.operations.drills.observer import Observer
 from runbook.operations.drills.removal import Removals, removal
 from runbook.operations.drills.scenario import ClusterSnapshot
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.gate_request import GateAnswer
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.marathon import stalls

@@ -27,8 +27,8 @@ from runbook.operations.members import ChangeMembers, chapter, ensemble, masters
 from runbook.operations.members.transition import Transition
 from runbook.remote import checks
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from local_host import ME, write_program
 
-from runbook.remote.step import Change, Step
-from runbook.services.common.daemon_drift import DaemonPaths, StrayDaemons
+from runbook.remote.engine.step import Change, Step
+from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 
 
 def planned(step: Step, directory: Path, unit: str) -> Change | None:

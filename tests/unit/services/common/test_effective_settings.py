@@ -23,13 +23,13 @@ from mesos_site import site
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hashing import sha256
 from runbook.operations.drain.settings import survive_restart
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Output
-from runbook.remote.step import Step
-from runbook.services.common import addresses
-from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, seen_from
-from runbook.services.common.flags import DROP, Flags, OwnUnit
-from runbook.services.common.launch import LaunchQuery
-from runbook.services.common.start_script import UNKNOWN, Shell
+from runbook.services.common.daemon import addresses
+from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, seen_from
+from runbook.services.common.daemon.flags import DROP, Flags, OwnUnit
+from runbook.services.common.daemon.launch import LaunchQuery
+from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
 from runbook.services.mesos.forecast import forecast_host, probe_of

@@ -10,7 +10,7 @@ from local_host import PRESENT, LocalHost
 from mesos_site import site
 
 from runbook.errors import StepFailed
-from runbook.services.common.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.steps import flag_directory

@@ -15,9 +15,9 @@ from drift_host import DriftHost
 from local_host import PRESENT, LocalHost
 from mesos_site import site
 
-from runbook.remote.step import Change
-from runbook.services.common.daemon import PackagedDaemon
-from runbook.services.common.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
+from runbook.remote.engine.step import Change
+from runbook.services.common.daemon.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
+from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.steps import master_service, slave_service

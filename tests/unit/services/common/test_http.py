@@ -24,7 +24,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.remote.presence import Presence, presence_of
-from runbook.services.common.http import Answer, Endpoint, Timeouts, join_failures, redact_url
+from runbook.services.common.http.client import Answer, Endpoint, Timeouts, join_failures, redact_url
 
 SHORT = Timeouts(connect=1.0, read=0.1, whole=0.25)
 

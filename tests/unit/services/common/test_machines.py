@@ -12,8 +12,8 @@ from runbook.errors import EndpointUnreachable
 from runbook.operations.adopt import Access
 from runbook.operations.backup.addresses import save_addresses
 from runbook.remote.hosts import Output
-from runbook.services.common import addresses
-from runbook.services.common.spellings import same_machines
+from runbook.services.common.daemon import addresses
+from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.mesos.host_names import host_names
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import HostReport

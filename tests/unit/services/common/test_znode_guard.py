@@ -11,13 +11,13 @@ from local_host import encoded
 from mesos_site import site
 
 from runbook.errors import HostUnreachable, NotReady, StepFailed
-from runbook.remote import routes
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.step import Step
-from runbook.services.common import addresses, znodes
-from runbook.services.common.fitting import RefusedSettings, desired_flags, fitted, fitting
-from runbook.services.common.flags import Flags, FlagSource
-from runbook.services.common.spellings import same_znode
+from runbook.remote.ssh import routes
+from runbook.services.common.daemon import addresses, znodes
+from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, fitting
+from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import InstanceView

@@ -11,7 +11,7 @@ from mesos_site import site
 
 from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
-from runbook.services.common.directories import _END
+from runbook.services.common.daemon.directories import _END
 from runbook.services.docker.diagnose import KNOWN, LAST_START, explain, findings, question
 from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
 

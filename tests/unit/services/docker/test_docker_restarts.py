@@ -13,8 +13,8 @@ from local_host import PRESENT
 from registry_site import ADDRESS, site
 from test_docker_steps import OUTDATED, PACKAGE, SERVICE, STATE, FakeHosts, planned
 
+from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Output
-from runbook.remote.step import Change
 from runbook.services.docker import steps, workload
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks
 from runbook.services.docker.client import SETTINGS, DaemonState, RunningContainer

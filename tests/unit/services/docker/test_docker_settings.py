@@ -10,7 +10,7 @@ import pytest
 from local_host import encoded
 
 from runbook.errors import StepFailed
-from runbook.remote.step import Change
+from runbook.remote.engine.step import Change
 from runbook.services.docker.settings import DaemonSettings, SettingsInUse
 from runbook.steps.permissions import ClosedToOthers
 

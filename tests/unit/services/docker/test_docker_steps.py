@@ -11,10 +11,10 @@ from local_host import PRESENT
 from registry_site import site as registry_site
 
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Output
 from runbook.remote.modes import Mode
-from runbook.remote.step import Change, Step
-from runbook.services.common.flags import ACTIVATE
+from runbook.services.common.daemon.flags import ACTIVATE
 from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState

@@ -15,7 +15,7 @@ from marathon_answers import VERSION, in_11, task
 
 from runbook.board import actions
 from runbook.errors import AppInvalid, ApplyFailed, GateRefused, StepFailed
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.known_failures import find_failures
 from runbook.services.marathon import groups, stalls

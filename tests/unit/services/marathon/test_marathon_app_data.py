@@ -12,9 +12,9 @@ from marathon_answers import VERSION, in_11
 
 from runbook.board.actions import KillTask, Restart, RollBack, Scale
 from runbook.errors import CheckFailed, GateRefused
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
-from runbook.remote.step import Change
 from runbook.services.common.host_data import data_volumes
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL, AppTransition, SharedVolume
 from runbook.services.marathon.apps import DEFINITION, App, tied_to

@@ -15,7 +15,7 @@ from marathon_answers import task
 from mesos_site import site
 
 from runbook.remote.checks import CheckOutcome
-from runbook.services.common.http import Timeouts
+from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon import checks
 from runbook.services.marathon.checks import (
     Instances,

@@ -27,7 +27,7 @@ from runbook.errors import (
     ServiceError,
     UnexpectedAnswer,
 )
-from runbook.services.common.http import Timeouts
+from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.client import Marathon
 
 Json = dict[str, Any]

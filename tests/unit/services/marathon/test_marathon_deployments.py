@@ -25,7 +25,7 @@ from runbook.errors import (
 )
 from runbook.findings import Findings
 from runbook.outcomes import Outcome
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.marathon import deployments

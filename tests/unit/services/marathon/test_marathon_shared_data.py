@@ -14,9 +14,9 @@ from marathon_answers import VERSION
 
 from runbook.board.actions import Restart, RollBack, Scale
 from runbook.errors import EndpointTimeout, GateRefused, StepFailed
-from runbook.operations.backup.app_restore import AppPlanner, SavedApp
+from runbook.operations.backup.apps.restore import AppPlanner, SavedApp
+from runbook.remote.engine.step import Change
 from runbook.remote.modes import Mode, Status
-from runbook.remote.step import Change
 from runbook.services.marathon import shared_data
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.client import Marathon

@@ -8,8 +8,8 @@ import pytest
 from mesos_site import site
 
 from runbook.errors import ParameterError, StepFailed
-from runbook.services.common.daemon import ConfiguredDaemon
-from runbook.services.common.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flag_directory import FlagDirectory
+from runbook.services.common.daemon.steps import ConfiguredDaemon
 from runbook.services.marathon import steps
 from runbook.services.marathon.steps import CONF
 from runbook.site import Site

@@ -31,11 +31,11 @@ from runbook.records import closing, journal, record
 from runbook.records.history import History
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Status, Verdict
-from runbook.rollout import scope
-from runbook.rollout.interval import Span
-from runbook.rollout.left_out import apps_left_out
 from runbook.rollout.notebooks import hashes, sources
-from runbook.rollout.resuming import Resumption
+from runbook.rollout.resuming import scope
+from runbook.rollout.resuming.attempts import Resumption
+from runbook.rollout.resuming.interval import Span
+from runbook.rollout.resuming.left_out import apps_left_out
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon import temporary
 from runbook.services.marathon.apps import body_of, differences, update_of
@@ -239,8 +239,8 @@ def test_a_plan_does_not_take_a_marathon_out_of_reach_for_an_empty_one(
     def fail(*_: object) -> NoReturn:
         raise error
 
-    handshake = "runbook.services.common.routed_pools._PlainConnection.connect"
-    monkeypatch.setattr(handshake if isinstance(error, ssl.SSLError) else "runbook.remote.routes._directly", fail)
+    handshake = "runbook.services.common.http.routed_pools._PlainConnection.connect"
+    monkeypatch.setattr(handshake if isinstance(error, ssl.SSLError) else "runbook.remote.ssh.routes._directly", fail)
     cluster.open("plan", {"web": app()}).own_apps()
     assert cluster.statuses == {"/web": outcome}
 

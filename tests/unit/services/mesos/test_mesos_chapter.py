@@ -11,8 +11,8 @@ from opening import opener
 
 from runbook.events import Event
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.targets import Targets
 from runbook.remote.hosts import Hosts
-from runbook.remote.targets import Targets
 from runbook.services.mesos import chapter, checks, forecast, slaves
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.mesos.client import MesosMaster

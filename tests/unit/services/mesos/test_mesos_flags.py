@@ -10,7 +10,7 @@ from local_host import ME, MY_GROUP, PRESENT, LocalHost
 from mesos_payloads import payload
 from mesos_site import site
 
-from runbook.remote.step import Step
+from runbook.remote.engine.step import Step
 from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.flags import ListFlag, flag_differences, master_flags, running_slave_flags, slave_flags
 from runbook.steps import File

@@ -19,11 +19,11 @@ from mesos_site import site
 from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
 from runbook.operations.drain import quorums
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
-from runbook.remote.step import Change, Step
-from runbook.services.common.configured import in_place
+from runbook.services.common.daemon.configured import in_place
 from runbook.services.common.known_failures import find_failures
 from runbook.services.mesos import guards, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, catching_up

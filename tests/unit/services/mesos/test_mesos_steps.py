@@ -20,11 +20,11 @@ from runbook.facts.fact import Fetched
 from runbook.facts.files import FileText
 from runbook.facts.packages import RpmVersion
 from runbook.hashing import sha256
-from runbook.remote.shell import facts
-from runbook.remote.step import Change, Step
-from runbook.services.common.daemon import AllowUnitStart, BlockUnitStart
-from runbook.services.common.fitting import fitted
-from runbook.services.common.flags import Flags
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.ssh.shell import facts
+from runbook.services.common.daemon.fitting import fitted
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.mesos.flags import MASTER, ListFlag, flag_source
 from runbook.services.mesos.reset import RESET, EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility

@@ -13,10 +13,10 @@ from opening import opener
 
 from runbook.errors import CheckFailed, GateRefused, HostUnreachable
 from runbook.records import journal
-from runbook.remote.gates import Approval
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
-from runbook.remote.step import Change
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.client import Masters
 from runbook.services.mysql import deployment, prerequisites, steps

@@ -175,7 +175,7 @@ def test_container_from_before_a_change_of_the_app_is_ignored(
 def test_files_and_containers_that_expose_a_password_are_found(
     tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.step.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setattr("runbook.services.mysql.steps.DIRECTORY", str(tmp_path / "etc"))
     parameters = site()
     updates = tmp_path / "mesos/meta/slaves/S0/task.updates"

@@ -9,7 +9,7 @@ from docker_payloads import IMAGE, archive
 from mysql_site import SECRETS, site
 
 from runbook.errors import StepFailed
-from runbook.remote.step import Step
+from runbook.remote.engine.step import Step
 from runbook.services.docker.steps import image_steps
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import preparation

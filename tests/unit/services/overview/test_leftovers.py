@@ -11,7 +11,7 @@ import pytest
 from local_host import PRESENT, SHELLS, LocalHost
 
 from runbook.remote.hosts import Output
-from runbook.remote.shell import Piece
+from runbook.remote.ssh.shell import Piece
 from runbook.services.overview import leftovers
 from runbook.services.overview.leftovers import ManualLeftover
 from runbook.site import Site

@@ -11,8 +11,8 @@ from zookeeper_payloads import site
 
 from runbook.errors import ChapterFailed, DriftFound
 from runbook.findings import Finding, Severity
-from runbook.rollout import scope
-from runbook.rollout.scope import Scope
+from runbook.rollout.resuming import scope
+from runbook.rollout.resuming.scope import Scope
 from runbook.services.overview import preflight
 from runbook.services.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, question, versions
 from runbook.services.overview.preflight import Preflight

@@ -19,7 +19,7 @@ from requests.structures import CaseInsensitiveDict
 from runbook import secrets
 from runbook.errors import CredentialsRefused, EndpointUnreachable, NotReady, ServiceError, UnexpectedAnswer
 from runbook.secrets import Secret
-from runbook.services.common.http import Answer, Timeouts
+from runbook.services.common.http.client import Answer, Timeouts
 from runbook.services.registry import Registry
 from runbook.services.registry.auth import Challenge, RegistryAuth, challenges
 

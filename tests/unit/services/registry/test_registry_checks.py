@@ -15,7 +15,7 @@ from runbook.errors import ManifestUnknown
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Output
 from runbook.remote.modes import Mode
-from runbook.remote.shell import Piece, question
+from runbook.remote.ssh.shell import Piece, question
 from runbook.services.registry import ImageConfig, Registry, checks
 from runbook.services.registry.checks import DockerCommand
 

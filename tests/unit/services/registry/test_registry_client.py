@@ -37,7 +37,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.secrets import MASK, redact
-from runbook.services.common.http import Answer, Timeouts
+from runbook.services.common.http.client import Answer, Timeouts
 from runbook.services.registry import Registry
 from runbook.services.registry.manifests import (
     DOCKER_MANIFEST,

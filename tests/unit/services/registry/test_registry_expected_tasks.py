@@ -10,8 +10,8 @@ import pytest
 from fake_marathon import marathon_site, parameters
 from registry_site import ZERO
 
+from runbook.remote.engine.step import ANYTHING, Change
 from runbook.remote.modes import Mode
-from runbook.remote.step import ANYTHING, Change
 from runbook.services.docker.client import SETTINGS
 from runbook.services.registry.expected_tasks import ExpectedTasks, due_apps
 from runbook.services.registry.steps import trust_steps

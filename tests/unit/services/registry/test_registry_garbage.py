@@ -18,7 +18,7 @@ from registry_site import configuration, site
 
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
 from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Output
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult

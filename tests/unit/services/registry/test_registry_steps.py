@@ -205,7 +205,7 @@ def test_a_file_from_the_future_causes_no_endless_restarts() -> None:
 def test_the_probe_reads_the_start_time_of_the_container(
     shell: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.remote.step.STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
     docker = tmp_path / "docker"
     docker.write_text("#!/bin/sh\necho 2026-11-25T00:00:00.250000000Z\n")
     docker.chmod(0o755)

@@ -10,8 +10,8 @@ from fake_registry import FakeRegistry
 
 from runbook import events
 from runbook.errors import GateRefused, ManifestUnknown, StepFailed
-from runbook.remote.gate_request import GateAnswer, GateRequest
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.services.registry.tags import DeleteImage, TagImage

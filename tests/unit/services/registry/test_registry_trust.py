@@ -16,9 +16,9 @@ from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, docker_output, r
 
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hashing import sha256
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Output
 from runbook.remote.modes import Mode
-from runbook.remote.step import Step
 from runbook.services.docker.client import SETTINGS
 from runbook.services.registry import steps, trust
 from runbook.services.registry.steps import DockerWithTrust, docker_service, dropin_content, trust_steps

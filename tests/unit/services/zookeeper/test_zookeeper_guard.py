@@ -17,10 +17,11 @@ from zookeeper_payloads import HADOOP, site, site_in
 
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
 from runbook.remote import checks
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
-from runbook.remote.shell import question
-from runbook.remote.step import Step, state_path
+from runbook.remote.ssh.shell import question
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper import checks as zookeeper_checks
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import ServerStats, four_letter_word

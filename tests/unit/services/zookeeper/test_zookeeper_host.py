@@ -16,10 +16,9 @@ from runbook.hashing import sha256
 from runbook.operations.cluster_check.zookeeper import after_reboot
 from runbook.operations.members.ensemble import require_reconfig
 from runbook.operations.members.transition import check_restarts
-from runbook.remote import step as step_module
+from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Output
-from runbook.remote.shell import Piece
-from runbook.remote.step import Change, Step
+from runbook.remote.ssh.shell import Piece
 from runbook.services.zookeeper.boot import MemberUnit
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, foreign_settings
 from runbook.services.zookeeper.files import MemberFiles
@@ -48,7 +47,7 @@ def file_state(content: str) -> str:
 
 @pytest.fixture(params=PRESENT)
 def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
-    monkeypatch.setattr(step_module, "STATE_DIR", f"{tmp_path}/state")
+    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
     return LocalHost(request.param, tmp_path / "state")
 
 

@@ -13,7 +13,7 @@ from zookeeper_payloads import site as zookeeper_site
 
 from runbook.errors import EndpointUnreachable, GateRefused, NoLeader
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.gates import Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Verdict
 from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.mesos.tables import slaves_table

@@ -14,8 +14,8 @@ from zookeeper_payloads import HADOOP, site, site_in
 from runbook.errors import ParameterError, StepFailed
 from runbook.hashing import sha256
 from runbook.remote.diff import before_after
-from runbook.remote.step import Change
-from runbook.services.common.addresses import connection_file
+from runbook.remote.engine.step import Change
+from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.steps import (
     RunningMember,

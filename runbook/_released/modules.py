@@ -1,0 +1,103 @@
+"""Every module of an earlier release that is not where it was. Its old path imports the very same module."""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from types import CodeType, ModuleType
+from typing import Any
+
+_PACKAGES = {
+    "runbook.remote.ssh": (
+        "channels connection heartbeat host_certificates identities known_hosts login port_forward proxy "
+        "relay routed_kazoo routes session shell streams sudo transport tunnel uploads"
+    ),
+    "runbook.remote.engine": "engine=run choices fetching guarding prediction step targets waves",
+    "runbook.remote.gates": "gates=approval consent gate_dialog=dialog gate_request=request",
+    "runbook.export.reading": (
+        "reading=common app_ports apps balancers known_secrets listening literals pods secret_words sources "
+        "survey unmatched"
+    ),
+    "runbook.export.kubernetes": (
+        "kubernetes=writer kubernetes_data=data kubernetes_network=network kubernetes_placement=placement "
+        "kubernetes_pod=pod"
+    ),
+    "runbook.export.compose": "compose=writer compose_data=data compose_network=network compose_options=options",
+    "runbook.export.report": "report=result acceptance overview",
+    "runbook.rollout.approvals": "approving last_plan reviewed_plan terminal",
+    "runbook.rollout.kernels": (
+        "engine execution fork_server forked_kernels jupyter_environment kernel kernel_app kernelspecs"
+    ),
+    "runbook.rollout.locks": "ensemble_lock holder lock lock_files",
+    "runbook.rollout.resuming": "resuming=attempts interval left_out scope",
+    "runbook.operations.backup.apps": "apps=part app_restore=restore service_ports",
+    "runbook.operations.backup.data": "data=part data_directory=directory data_saving=saving data_summary=summary",
+    "runbook.operations.backup.database": (
+        "database=part database_holding=holding database_plan=plan database_reading=reading "
+        "database_restoring=restoring database_saved=saved database_saving=saving database_staging=staging "
+        "database_switch=switch"
+    ),
+    "runbook.operations.backup.registry": (
+        "registry=part registry_drift=drift registry_entries=entries registry_repair=repair"
+    ),
+    "runbook.operations.backup.znodes": (
+        "znodes=part scratch_zookeeper znode_pipeline=pipeline znode_summary=summary znode_tree=tree"
+    ),
+    "runbook.services.common.daemon": (
+        "daemon=steps addresses configured daemon_drift=drift directories fitting flag_directory flags launch "
+        "protection spellings start_script znodes"
+    ),
+    "runbook.services.common.http": "http=client routed_pools",
+}
+"""The modules that each package took from its parent; as `old=new` where the name has changed too."""
+
+
+def _moved() -> dict[str, str]:
+    paths = {}
+    for package, modules in _PACKAGES.items():
+        parent = package.rpartition(".")[0]
+        for entry in modules.split():
+            old, _, new = entry.partition("=")
+            paths[f"{parent}.{old}"] = f"{package}.{new or old}"
+    return paths
+
+
+MODULES = _moved()
+"""The present path of each old one. Where the old path is a package now, that package has the module's names."""
+
+
+class MovedModules:
+    """The finder and loader of old paths, for `sys.meta_path`. Source: 'The import system' of Python's reference."""
+
+    @classmethod
+    def find_spec(cls, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if name not in MODULES or name in _PACKAGES:
+            return None
+        return ModuleSpec(name, cls)  # type: ignore[arg-type]
+
+    @staticmethod
+    def create_module(spec: ModuleSpec) -> None:
+        return None
+
+    @staticmethod
+    def exec_module(module: ModuleType) -> None:
+        sys.modules[module.__name__] = import_module(MODULES[module.__name__])
+
+    @staticmethod
+    def get_code(name: str) -> CodeType:
+        """Return the code for `python -m`, with which installed kernelspecs start their kernel."""
+        spec: Any = find_spec(MODULES[name])
+        code: CodeType = spec.loader.get_code(spec.name)
+        return code
+
+
+def attribute(package: str, name: str) -> Any:
+    """Return a module that was once in `package`, or a name of the module that had the package's path."""
+    if f"{package}.{name}" in MODULES:
+        return import_module(f"{package}.{name}")
+    # `from package import module` asks for the attribute before it imports the module.
+    if package in MODULES and not name.startswith("__") and find_spec(f"{package}.{name}") is None:
+        return getattr(import_module(MODULES[package]), name)
+    raise AttributeError(f"module {package!r} has no attribute {name!r}")

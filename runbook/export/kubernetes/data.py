@@ -1,0 +1,174 @@
+"""Let data reach Kubernetes before its app: claims, pods that fill volumes, and a check before each start.
+
+A StatefulSet uses an existing claim with the name TEMPLATE-SET-ORDINAL (source: `stateful_set_utils.go` of Kubernetes).
+"""
+
+from __future__ import annotations
+
+import posixpath
+from dataclasses import dataclass
+from typing import Any
+
+from runbook.export.data import FILL, MovedVolume, check_script, data_volumes, note_move
+from runbook.export.decisions import Decisions
+from runbook.export.kubernetes.network import LABEL
+from runbook.export.kubernetes.pod import escaped
+from runbook.export.plan import PlannedApp, dns_label, unused
+from runbook.export.yaml_text import documents
+
+Json = dict[str, Any]
+
+_HOSTNAME = "kubernetes.io/hostname"
+_SCRIPT = "fill--script"  # no name of an app or a volume has two hyphens in a row
+_MOST_INSTANCES = 1000
+
+
+def prepare(app: PlannedApp, decisions: Decisions, controller: Json) -> dict[str, str]:
+    """Add the check of its volumes to a Deployment or StatefulSet, and return the text of the app's files in data/.
+
+    Claims have a file of their own, so that `kubectl delete -f` of the pods deletes no data.
+    Raises ParameterError for a wrong `may_be_empty`.
+    """
+    volumes, objects = data_volumes(app), _DataObjects(app, decisions, controller)
+    objects.add_check([volume for volume in volumes if not volume.may_be_empty])
+    claimed = [volume for volume in volumes if not volume.is_on_host]
+    pods = objects.pods_on_nodes([volume for volume in volumes if volume.is_on_host])
+    directory, files = posixpath.join("data", app.namespace or "", app.name), {}
+    if claimed:
+        pods += objects.pods_with_claims(claimed)
+        comment = f"The claims of {app.item.id}. Deleting them deletes its data."
+        files[f"{directory}/claims.yaml"] = documents(*objects.claims(), comment=comment)
+    if pods:
+        comment = f"Pods that fill the volumes of {app.item.id}. Delete them before it starts."
+        files[f"{directory}/fill.yaml"] = documents(objects.script(), *pods, comment=comment)
+    return files
+
+
+@dataclass
+class _DataObjects:
+    app: PlannedApp
+    decisions: Decisions
+    controller: Json
+
+    def __post_init__(self) -> None:
+        self.pod: Json = self.controller["spec"]["template"]["spec"]
+        self.name = f"{self.app.name}--fill"
+        self.labels = {"app.kubernetes.io/name": self.name}  # the app's Services must not select these pods
+        self.ordinals = range(min(self.app.workload.instances.value or 1, _MOST_INSTANCES))
+
+    def add_check(self, volumes: list[MovedVolume]) -> None:
+        """Add the init container. It also notices a missing hostPath, which becomes an empty directory."""
+        if not volumes:
+            return
+        others = self.pod.get("initContainers") or []
+        check = {
+            "name": unused("check-data", {container["name"] for container in (*others, *self.pod["containers"])}),
+            "image": self.decisions.fetch_image,
+            "command": ["/bin/sh", "-c", escaped(check_script(volumes))],
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+            "securityContext": {"runAsUser": 0},
+            "volumeMounts": [{**self._mount(volume), "readOnly": True} for volume in volumes],
+        }
+        self.pod["initContainers"] = [check, *others]
+
+    def claims(self) -> list[Json]:
+        """Return the claims that the StatefulSet would create."""
+        claims = []
+        labels = self.controller["spec"]["selector"]["matchLabels"]
+        for ordinal in self.ordinals:
+            for template in self.controller["spec"]["volumeClaimTemplates"]:
+                name = f"{template['metadata']['name']}-{self.app.name}-{ordinal}"
+                claims.append({**self._head("PersistentVolumeClaim", name, labels), "spec": template["spec"]})
+        return claims
+
+    def script(self) -> Json:
+        """Return the ConfigMap with the script that fills a volume."""
+        return {**self._head("ConfigMap", self.name, self.labels), "data": {"fill": FILL}}
+
+    def pods_on_nodes(self, volumes: list[MovedVolume]) -> list[Json]:
+        """Return a pod for the successor of each host with data, and note the moves."""
+        if not volumes:
+            return []
+        successors = {self.decisions.nodes.get(host, host) for host in self.app.data_hosts}
+        taken: set[str] = set()
+        nodes = {unused(dns_label(node), taken): node for node in sorted(successors) if LABEL.fullmatch(node)}
+        for volume in volumes:
+            commands = [self._command(suffix, volume) for suffix in nodes]
+            note_move(self.app, volume, "the same path on the node", commands)
+        names = {self._name(volume) for volume in volumes}
+        sources = [source for source in self.pod["volumes"] if source["name"] in names]
+        return [
+            self._filler(suffix, volumes, sources, {"nodeSelector": {_HOSTNAME: node}}, {})
+            for suffix, node in nodes.items()
+        ]
+
+    def pods_with_claims(self, volumes: list[MovedVolume]) -> list[Json]:
+        """Return a pod for each instance, and note the moves."""
+        for volume in volumes:
+            destination = f"the claims {self._name(volume)}-{self.app.name}-N, one for each instance"
+            note_move(self.app, volume, destination, [self._command(str(ordinal), volume) for ordinal in self.ordinals])
+        labels = {**self.labels, "app.kubernetes.io/component": "claims"}
+        pods = []
+        for ordinal in self.ordinals:
+            sources = [
+                {"name": name, "persistentVolumeClaim": {"claimName": f"{name}-{self.app.name}-{ordinal}"}}
+                for name in dict.fromkeys(map(self._name, volumes))
+            ]
+            pods.append(self._filler(str(ordinal), volumes, sources, self._placement(labels), labels))
+        return pods
+
+    def _placement(self, labels: Json) -> Json:
+        """Return the app's placement for pods with `labels`: a claim may stay on the node of its first pod."""
+        selector = {"matchLabels": labels}
+        affinity = _with_selector(self.pod.get("affinity") or {}, selector)
+        ports = [port for container in self.pod["containers"] for port in container.get("ports") or ()]
+        if any(port.get("hostPort") or self.pod.get("hostNetwork") for port in ports):
+            apart = affinity.setdefault("podAntiAffinity", {})
+            terms = apart.setdefault("requiredDuringSchedulingIgnoredDuringExecution", [])
+            terms.append({"labelSelector": selector, "topologyKey": _HOSTNAME})
+        spread = _with_selector(self.pod.get("topologySpreadConstraints"), selector)
+        return {"affinity": affinity or None, "topologySpreadConstraints": spread}
+
+    def _filler(self, suffix: str, volumes: list[MovedVolume], sources: list[Json], place: Json, labels: Json) -> Json:
+        container = {
+            "name": "fill",
+            "image": self.decisions.fetch_image,
+            "command": ["sleep", "2147483647"],
+            "securityContext": {"runAsUser": 0},
+            "volumeMounts": [{"name": _SCRIPT, "mountPath": "/script"}, *map(self._mount, volumes)],
+        }
+        spec = {
+            "automountServiceAccountToken": False,
+            "terminationGracePeriodSeconds": 1,
+            "imagePullSecrets": self.pod.get("imagePullSecrets"),
+            **place,
+            "containers": [container],
+            "volumes": [{"name": _SCRIPT, "configMap": {"name": self.name}}, *sources],
+        }
+        return {**self._head("Pod", f"{self.name}-{suffix}", self.labels | labels), "spec": spec}
+
+    def _command(self, suffix: str, volume: MovedVolume) -> str:
+        kubectl = f"kubectl -n {self.app.namespace}" if self.app.namespace else "kubectl"
+        archive = f"{self.app.name}-{suffix}-{volume.name}.tgz"
+        return f"{kubectl} exec -i {self.name}-{suffix} -- sh /script/fill {volume.mounted_at} < {archive}"
+
+    def _head(self, kind: str, name: str, labels: Json) -> Json:
+        metadata = {"name": name, "namespace": self.app.namespace, "labels": labels}
+        return {"apiVersion": "v1", "kind": kind, "metadata": metadata}
+
+    def _mount(self, volume: MovedVolume) -> Json:
+        return {"name": self._name(volume), "mountPath": volume.mounted_at}
+
+    def _name(self, volume: MovedVolume) -> str:
+        """Return the name of a volume in the app's pod."""
+        mounts = self.pod["containers"][volume.container]["volumeMounts"]
+        return next(str(mount["name"]) for mount in mounts if mount["mountPath"] == volume.path)
+
+
+def _with_selector(value: Any, selector: Json) -> Any:
+    """Return a copy of `value` in which each labelSelector is `selector`."""
+    if isinstance(value, list):
+        return [_with_selector(item, selector) for item in value]
+    if isinstance(value, dict):
+        return {key: selector if key == "labelSelector" else _with_selector(value[key], selector) for key in value}
+    return value

@@ -1,0 +1,285 @@
+"""The pod of a workload: containers, probes and volumes. Source: kubernetes/api, `core/v1/types.go`."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Any
+
+from runbook.export import shell_secrets, users
+from runbook.export.causes import ADDRESS, CHECK, DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
+from runbook.export.decisions import Decisions
+from runbook.export.differences import UNHEALTHY, memory_limit
+from runbook.export.fetching import fetch_script
+from runbook.export.ledger import Cursor
+from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey, Sourced
+from runbook.export.plan import PlannedApp, dns_label, unused
+from runbook.export.reading import unmatched
+
+Json = dict[str, Any]
+
+_VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
+_FIELDS = {OfInstance.ADDRESS: "status.podIP", OfInstance.NAME: "metadata.name", OfInstance.NODE: "status.hostIP"}
+_NEVER = 2**31 - 1
+_USUAL_FAILURES = 3
+_STARTUP_PERIOD = 10
+
+
+def escaped(text: str) -> str:
+    """Keep Kubernetes from expanding `$(NAME)` and from reducing `$$` to `$`. It leaves any other `$` alone."""
+    return re.sub(r"\$(?=[$(]|\Z)", "$$", text)
+
+
+@dataclass
+class PodBuilder:
+    """Builds the specification of a pod. Afterwards `claims` has the templates of its volume claims."""
+
+    app: PlannedApp
+    decisions: Decisions
+    claims: list[Json] = field(default_factory=list)
+    _pod: Json = field(default_factory=dict)
+    _volumes: list[Json] = field(default_factory=list)
+    _volume_names: dict[tuple[str, str], str] = field(default_factory=dict)
+    _names: set[str] = field(default_factory=set)
+    _ports: set[tuple[str, int, str]] = field(default_factory=set)
+
+    def spec(self) -> Json:
+        """Return the specification, without the placement."""
+        workload, pull_secret = self.app.workload, self.decisions.pull_secret
+        if self.app.on_host_network:
+            self._pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
+        containers, fetchers, names = [], [], set[str]()
+        for container, image in zip(workload.containers, self.app.images, strict=True):
+            name = unused(dns_label(container.name or self.app.name), names)
+            sandbox = self._volume("sandbox", f"sandbox-{name}" if container.name else "sandbox", {"emptyDir": {}})
+            containers.append({"name": name, "image": image, **self._container(container, sandbox)})
+            if container.downloads:
+                fetchers.append({"name": unused(f"{name}-fetch", names), **self._fetcher(container, sandbox)})
+        return {
+            "enableServiceLinks": False,  # a Service `db` would set DB_PORT to a URL
+            "automountServiceAccountToken": False,
+            "terminationGracePeriodSeconds": workload.stop_seconds.into("terminationGracePeriodSeconds") or None,
+            "imagePullSecrets": [{"name": pull_secret}] if pull_secret else None,
+            **self._pod,
+            "initContainers": fetchers or None,
+            "containers": containers,
+            "volumes": self._volumes,
+        }
+
+    def _container(self, container: Executable, sandbox: str) -> Json:
+        entrypoint, arguments, secrets = shell_secrets.command_line(container)
+        secrets += shell_secrets.secrets_in(*entrypoint, *arguments, *(check.command for check in container.health))
+        result: Json = {
+            "imagePullPolicy": "Always" if container.always_pull.into("imagePullPolicy") else "IfNotPresent",
+            "command": [_expanded(word) for word in entrypoint] or None,
+            "args": [_expanded(word) for word in arguments] or None,
+            "workingDir": container.working_directory or None,
+            "tty": container.tty.into("tty") or None,
+            "ports": self._container_ports(container) or None,
+            "env": self._environment(container, secrets),
+            "resources": _resources(container),
+            **_probes(container),
+            "volumeMounts": self._mounts(container, sandbox),
+        }
+        security = _user(users.user_of(container, self.app.decided))
+        if container.privileged and container.privileged.into("securityContext.privileged"):
+            security["privileged"] = True
+        for option in container.options:
+            if option.value[0] not in users.OPTIONS:
+                self._option(*option.value, option.at, result, security)
+        return {**result, "securityContext": security or None}
+
+    def _container_ports(self, container: Executable) -> list[Json]:
+        entries = []
+        for port in container.ports:
+            for protocol in port.protocols:
+                on_host = 0 if self._pod.get("hostNetwork") else port.on_host
+                claimed = {("pod", port.number, protocol), *([("host", on_host, protocol)] if on_host else [])}
+                if self._ports.isdisjoint(claimed):
+                    number = {"containerPort": port.number, "hostPort": on_host or None}
+                    entries.append({**number, "protocol": protocol.upper()})
+                    self._ports |= claimed
+                elif on_host:
+                    port.at.refused("another port of the app has the same number", "use the Service", ADDRESS)
+        return entries
+
+    def _environment(self, container: Executable, inside: Iterable[SecretKey]) -> list[Json]:
+        entries = []
+        for name, variable in container.environment.items():
+            if not _VARIABLE.fullmatch(name) or name == "." or name.startswith(".."):
+                if variable.at is not None:
+                    variable.at.refused(
+                        "not a name that every Kubernetes accepts for a variable", "rename it", NO_EQUIVALENT
+                    )
+                continue
+            if variable.at is not None:
+                variable.at.mapped("env")
+            if isinstance(value := variable.value, SecretKey):
+                entries.append(self._secret(name, value))
+            elif isinstance(value, OfInstance):
+                entries.append({"name": name, "valueFrom": {"fieldRef": {"fieldPath": _FIELDS[value]}}})
+            else:
+                entries.append({"name": name, "value": escaped(value)})
+        return [*entries, *(self._secret(secret.key, secret) for secret in inside)]
+
+    def _secret(self, name: str, secret: SecretKey) -> Json:
+        return {"name": name, "valueFrom": {"secretKeyRef": {"name": self.app.name, "key": secret.key}}}
+
+    def _fetcher(self, container: Executable, sandbox: str) -> Json:
+        for download in container.downloads:
+            download.at.mapped("an init container that fills the sandbox")
+        secrets = [download.uri for download in container.downloads if isinstance(download.uri, SecretKey)]
+        script = fetch_script(container, users.sandbox_owner(container, self.app.decided))
+        return {
+            "image": self.decisions.fetch_image,
+            "command": ["/bin/sh", "-c", escaped(script)],
+            "env": [self._secret(secret.key, secret) for secret in secrets] or None,
+            "volumeMounts": [{"name": sandbox, "mountPath": SANDBOX}],
+        }
+
+    def _mounts(self, container: Executable, sandbox: str) -> list[Json]:
+        entries: list[Json] = [{"name": sandbox, "mountPath": SANDBOX}]
+        paths = {SANDBOX}
+        for mount in container.mounts:
+            if mount.path in paths:
+                mount.at.refused("another volume has the same path", "remove one of them", NO_EQUIVALENT)
+                continue
+            paths.add(mount.path)
+            part = mount.source if mount.kind in ("sandbox", "secret") and mount.source != "." else None
+            name = sandbox if mount.kind == "sandbox" else self._storage(mount)
+            entries.append(
+                {"name": name, "mountPath": mount.path, "subPath": part, "readOnly": mount.read_only or None}
+            )
+            mount.at.mapped("volumeMounts")
+        return entries
+
+    def _storage(self, mount: MountedVolume) -> str:
+        """Add the volume or claim of a mount, and return its name."""
+        if mount.kind == "secret":
+            items = [{"key": mount.source, "path": mount.source}]
+            return self._volume("secret", mount.source, {"secret": {"secretName": self.app.name, "items": items}})
+        if mount.kind == "scratch":
+            return self._volume("scratch", mount.source, {"emptyDir": {}})
+        if mount.kind == "host":
+            if mount.source.endswith("docker.sock"):
+                mount.at.approximated("nodes seldom run Docker", "use the API of Kubernetes instead", OLD_CLUSTER)
+            kind = "Socket" if mount.source.endswith(".sock") else None  # a missing one would become a directory
+            return self._volume("host", mount.source, {"hostPath": {"path": mount.source, "type": kind}})
+        if not mount.mebibytes:
+            mount.at.approximated("the size is unknown; the claim is for 1 GiB", "set its size", DATA)
+        request = {"requests": {"storage": f"{mount.mebibytes or 1024}Mi"}}
+        spec = {
+            "accessModes": ["ReadWriteOnce"],
+            "storageClassName": self.decisions.storage_class,
+            "resources": request,
+        }
+        return self._volume("claim", mount.source, spec)
+
+    def _volume(self, kind: str, source: str, spec: Json) -> str:
+        if (kind, source) not in self._volume_names:
+            name = self._volume_names[kind, source] = unused(dns_label(source), self._names)
+            if kind == "claim":
+                self.claims.append({"metadata": {"name": name}, "spec": spec})
+            else:
+                self._volumes.append({"name": name, **spec})
+        return self._volume_names[kind, source]
+
+    def _option(self, key: str, value: str, at: Cursor, container: Json, security: Json) -> None:
+        """Apply an option of `docker run`."""
+        name, _, address = value.partition(":")
+        if key in ("pid", "ipc") and value == "host":
+            self._pod[f"host{key.upper()}"] = True
+        elif key in ("hostname", "h") and value == dns_label(value):
+            self._pod["hostname"] = value
+        elif key == "add-host" and _is_alias(name, address):
+            self._pod.setdefault("hostAliases", []).append({"ip": address, "hostnames": [name]})
+        elif key in ("workdir", "w") and value:
+            container["workingDir"] = value
+        elif key in ("cap-add", "cap-drop"):
+            capabilities = security.setdefault("capabilities", {}).setdefault(key.removeprefix("cap-"), [])
+            capabilities.append(value.upper().removeprefix("CAP_"))
+        elif key == "read-only":
+            security["readOnlyRootFilesystem"] = value != "false"
+        else:
+            unmatched.docker_option(key, value, at)
+        at.mapped("a setting of the pod or container")
+
+
+def _is_alias(name: str, address: str) -> bool:
+    octets = address.split(".")
+    is_address = len(octets) == 4 and all(
+        re.fullmatch("0|[1-9][0-9]{0,2}", part) and int(part) < 256 for part in octets
+    )
+    return is_address and all(part == dns_label(part) for part in name.split("."))
+
+
+def _expanded(text: Pieces) -> str:
+    """Return an argument in which Kubernetes puts the secrets back."""
+    return "".join(f"$({piece.key})" if isinstance(piece, SecretKey) else escaped(piece) for piece in text)
+
+
+def _user(user: Sourced[str]) -> Json:
+    numbers = users.numbers(user.value)
+    if user.value and not numbers:
+        reason = "Kubernetes needs the number of a user; the app runs as the user of the image, which may be root"
+        user.at.refused(reason, users.HINT, users.USER)
+    return dict(zip(("runAsUser", "runAsGroup"), numbers, strict=False))
+
+
+def _resources(container: Executable) -> Json:
+    """`cpus` is a share and `mem` a limit. `disk` is a limit only if the slave enforces quotas, which is not usual."""
+    cpus, mem = container.cpus.into("resources.requests.cpu"), container.mem.into("resources: request and limit")
+    disk, gpus = container.disk.into("resources.requests.ephemeral-storage"), container.gpus.into("resources.limits")
+    most: dict[str, float | None] = {"cpus": None, "mem": memory_limit(container)}
+    for name, limit in container.limits.items():
+        most[name] = limit.into("resources.limits") and max(limit.value or 0, cpus if name == "cpus" else mem)
+    requests = {"cpu": _millis(cpus), "memory": _mebibytes(mem), "ephemeral-storage": _mebibytes(disk)}
+    limits = {"cpu": _millis(most["cpus"]), "memory": _mebibytes(most["mem"]), "nvidia.com/gpu": gpus or None}
+    return {"requests": requests, "limits": limits}
+
+
+def _millis(cpus: float | None) -> str | None:
+    return f"{max(1, round(cpus * 1000))}m" if cpus else None
+
+
+def _mebibytes(size: float | None) -> str | None:
+    return f"{math.ceil(size)}Mi" if size else None
+
+
+def _probes(container: Executable) -> Json:
+    """Write out every time: the defaults of Kubernetes are far shorter than Marathon's."""
+    probes: Json = {}
+    for extra in (*container.health[1:], *container.readiness[1:]):
+        extra.at.refused("a container has only one probe of each kind", "combine the checks in one", CHECK)
+    for check in container.health[:1]:
+        check.at.mapped("startupProbe, livenessProbe and readinessProbe" if check.failures else "readinessProbe")
+        if check.failures:  # Kubernetes would turn a threshold of 0, "never", into 3
+            period = min(check.interval, _STARTUP_PERIOD)
+            attempts = math.ceil((check.grace + check.failures * check.interval) / period)
+            probes["startupProbe"] = _probe(check, period, min(attempts, _NEVER))
+            probes["livenessProbe"] = _probe(check, check.interval, check.failures)
+        elif not container.readiness:
+            reason = f"after {_USUAL_FAILURES} failures the pod leaves its Service; Mesos-DNS kept an unhealthy task"
+            check.at.approximated(reason, "check that no client needs an unhealthy instance", UNHEALTHY)
+        # Clients reached a task until Marathon ended it, so one slow answer must not take a pod out of its Service.
+        probes["readinessProbe"] = _probe(check, check.interval, check.failures or _USUAL_FAILURES)
+    for check in container.readiness[:1]:
+        is_usual = check.at["httpStatusCodesForReady"].value in (None, [], [200])
+        reason = "the pod is ready at the first status from 200 to 399"
+        check.at.approximated(reason, "check that the app can serve by then", DETAIL if is_usual else UNHEALTHY)
+        if container.health and not container.health[0].failures:
+            container.health[0].at.refused("the readiness check takes its place", "combine the checks in one", CHECK)
+        probes["readinessProbe"] = _probe(check, check.interval, _NEVER)  # Marathon stops asking at the first success
+    return probes
+
+
+def _probe(check: HealthProbe, period: int, failures: int) -> Json:
+    action: Json = {"tcpSocket": {"port": check.port}}
+    if check.kind == "command":
+        action = {"exec": {"command": ["/bin/sh", "-c", escaped(shell_secrets.script(check.command, check.at))]}}
+    elif check.kind != "tcp":
+        action = {"httpGet": {"path": check.path, "port": check.port, "scheme": check.kind.upper()}}
+    times = {"initialDelaySeconds": check.delay or None, "periodSeconds": period, "timeoutSeconds": check.timeout}
+    return {**action, **times, "failureThreshold": failures}

@@ -1,0 +1,133 @@
+"""Read the network mode and the ports of an app. The sources are those of `reading`."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from runbook.export.causes import (
+    ADDRESS,
+)
+from runbook.export.ledger import Cursor
+from runbook.export.model import (
+    AppPort,
+    EnvVariable,
+    Executable,
+    Sourced,
+)
+from runbook.export.reading import common as reading
+from runbook.export.reading.common import DefinitionReader
+from runbook.export.reading.listening import variables_in
+from runbook.export.reading.unmatched import network_policy
+
+_PORT = 65_535
+_OWN_PORT = re.compile(
+    r"(?:--port|(?:admin|https?|jmx|jmxremote|management|metrics|server|listen|rpc|debug)[._-]?port)[ =]([0-9]{2,5})\b",
+    re.IGNORECASE,
+)
+
+
+def network(reader: DefinitionReader) -> Sourced[bool]:
+    """Read whether the app was on the network of its host."""
+    app = reader.root
+    mode, on_host = app["container"]["docker"]["network"], reader.on_host_network(app["networks"])
+    address = app["ipAddress"]
+    reader.join(address["networkName"])
+    network_policy(address["groups"])
+    network_policy(address["labels"])
+    address.mapped("a network address for each instance")
+    if mode:
+        app["networks"].mapped("the same as container.docker.network")
+        return Sourced(mode.choice("HOST", "BRIDGE", "USER", "NONE") == "HOST", mode)
+    return replace(on_host, value=False) if address else on_host
+
+
+def read(reader: DefinitionReader, on_host: Sourced[bool], container: Executable) -> list[AppPort]:
+    """Return the ports of an app, with the numbers on which its program listens."""
+    app = reader.root
+    ports = _declared(reader, on_host.value)
+    named = variables_in(app["cmd"], app["args"], app["env"], app["healthChecks"])
+    named -= {name for name, _ in app["env"].pairs()}  # the app's own values replace Marathon's
+    followed = {index for index, port in enumerate(ports) if named & {"PORTS", *_names(index, port)}}
+    checked = set()
+    for check in reading.with_defaults(app["healthChecks"]):
+        if check["port"].integer(0, _PORT):
+            checked.add(check["port"].integer(0, _PORT))
+        elif check["protocol"].text().upper() != "COMMAND":
+            followed.add(check["portIndex"].integer())  # Marathon asked the port that it had assigned
+    ports = reader.finder.settle(ports, followed, checked, on_host, container.facts)
+    is_opaque = container.image.value and not app["cmd"].text()
+    fixed = {port.number for port in ports if not port.is_assigned}
+    stated = {int(number) for number in _OWN_PORT.findall(app["cmd"].text())}
+    if on_host.value and (is_opaque or not ports or (checked | stated) - fixed):
+        reader.finder.report_undeclared(on_host.at)
+    return ports
+
+
+def _is_bridged(app: Cursor) -> bool:
+    modes = [app["container"]["docker"]["network"], *(item["mode"] for item in app["networks"].each())]
+    return any(mode.text().lower() in ("bridge", "container/bridge") for mode in modes)
+
+
+def _declared(reader: DefinitionReader, on_host_network: bool) -> list[AppPort]:
+    """Read the one list of ports that has an effect. Marathon's answers repeat its service ports in the others."""
+    app = reader.root
+    mappings = [app["container"]["portMappings"], app["container"]["docker"]["portMappings"]]
+    discovery, definitions, numbers = app["ipAddress"]["discovery"]["ports"], app["portDefinitions"], app["ports"]
+    candidates = [definitions, numbers] if on_host_network else [*mappings, discovery]
+    chosen = next((at for at in candidates if at), None)
+    is_fixed = app["requirePorts"].flag()
+    app["requirePorts"].mapped("whether the ports are opened on the host")
+    ports = []
+    for at in reading.with_defaults(chosen) if chosen else ():
+        if chosen is discovery:
+            ports.append(replace(reader.port(at, at["number"].integer(0, _PORT), 0, 0), is_published=False))
+        elif on_host_network:
+            service = (at if chosen is numbers else at["port"]).integer(0, _PORT)
+            fixed = service if is_fixed else 0
+            plain = AppPort(fixed, ("tcp",), "", fixed, service, (), at, is_assigned=not fixed)
+            ports.append(replace(plain if chosen is numbers else reader.port(at, fixed, fixed, service), of_host=True))
+        else:
+            inner, on_host, service = (at[f"{name}Port"].integer(0, _PORT) for name in ("container", "host", "service"))
+            is_published = bool(at["hostPort"]) or _is_bridged(app)
+            ports.append(replace(reader.port(at, inner or on_host, on_host, service), is_published=is_published))
+    if on_host_network and definitions.value is None and numbers.value is None:  # Marathon's default is one port
+        ports.append(AppPort(0, ("tcp",), "", 0, 0, (), definitions, of_host=True, is_assigned=True))
+    for at in (*mappings, discovery, definitions, numbers):
+        if at and at is not chosen and _repeats(at, ports):
+            at.whole().mapped("repeats the service ports")
+        elif at and at is not chosen:
+            at.whole().refused("has no effect in the app's network mode", "remove it, or correct the mode", ADDRESS)
+    return ports
+
+
+def _repeats(at: Cursor, ports: list[AppPort]) -> bool:
+    """Whether a list has nothing but numbers of service ports, as Marathon derives them."""
+    items = at.value if isinstance(at.value, list) else [None]
+    names = {"", "default", *(port.name for port in ports)}
+    return all(
+        isinstance(item, int)
+        or (
+            isinstance(item, dict)
+            and item.keys() <= {"port", "protocol", "name", "labels"}
+            and str(item.get("name") or "") in names
+            and not item.get("labels")
+        )
+        for item in items
+    )
+
+
+def variables(all_ports: list[AppPort]) -> dict[str, EnvVariable]:
+    """Marathon gives the ports on the host. Here $HOST is the instance itself, so they are those of the process."""
+    ports = [port for port in all_ports if port.is_declared]
+    values = {"PORTS": ",".join(str(port.number) for port in ports)} if ports else {}
+    for index, port in enumerate(ports):
+        values |= dict.fromkeys(_names(index, port), str(port.number))
+    return {name: EnvVariable(value) for name, value in values.items()}
+
+
+def _names(index: int, port: AppPort) -> list[str]:
+    """Return the names of the variables that have the number of a port."""
+    declared = port.number if "portMappings" in port.at.location else port.service
+    names = ["PORT", "PORT0"] if index == 0 else [f"PORT{index}"]
+    return [*names, *(f"PORT_{name}" for name in (declared, reading.variable_name(port.name)) if name)]

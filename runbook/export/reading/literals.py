@@ -1,0 +1,194 @@
+"""Find the secrets that stand in definitions as plain text, by the rules of `runbook.secrets` and a few more."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+from runbook.export.reading.secret_words import (
+    ENDINGS,
+    NAMES_FILE,
+    WORDS,
+    is_secret_pair,
+    is_setting,
+    is_suspect,
+    may_be_secret_pair,
+)
+from runbook.secrets import MASK, mask
+
+Span = tuple[int, int]
+
+URL_PASSWORD = re.compile(
+    r"""(?: (?<!http)(?<!https)://[^\s:/@\[]*:(?!\d{1,5}(?:[;,?]|/[\w.-]*[;?]))
+          | ://[^\s:/@\[]*:(?!\d{1,5}[/;,?\#])  # not the port in http://host:80/@me
+        ) (?!\$)((?:(?!://)[^\s'"]){1,500})@""",
+    re.VERBOSE,
+)
+"""The password in a URL, even if its `/`, `?` or `@` is not escaped."""
+
+_NO_LITERAL = re.compile(rf"\$\w+|\$\{{\w+\}}|\$\(.*|`.*|(?=[A-Z_]+\Z)\w*_(?i:{WORDS})\w*", re.DOTALL)
+_MORE = re.compile(
+    rf"""(?: (?<!\S)(?:-u|--user(?:name)?)[ =]\S+\ +-[pPw]\ *+(?!\d{{1,5}}(?!\S))  # a password after a user
+          | \bredis-cli\b[^|;\n]{{0,200}}?\ -a\ +
+          | \bsshpass\ +-p\ *
+          | [_.-](?i:{ENDINGS})=(?!["']?/|(?i:true|false)\b)
+          | --auth\ +(?=[^\s:]+:)
+          | :(?=[^\s:]{{1,200}}@(?:tcp|unix)\()  # a data source of Go's driver for MySQL
+          | \bjdbc:oracle:\w+:\w+/
+          | [?&](?i:[\w-]*(?:signature|sig|key))=
+          | hooks\.slack\.com/services/
+        ) ('[^']*'|"[^"]*"|[^\s&'"]+)""",
+    re.VERBOSE,
+)
+_POSITIONAL = re.compile(
+    r"""\b(?: htpasswd(?=[^|;&\n]{0,40}\ -[a-zA-Z]*b)
+              (?: (?=(?:\ +-\w+|\ +\d+)*\ +-[a-zA-Z]*n)(?>\ +-\w+|\ +\d+\b)++  # with -n it takes no file
+                | (?>\ +-\w+|\ +\d+\b)++\ +\S+ )\ +\S+\ +
+            | mosquitto_passwd(?=[^|;&\n]{0,40}\ -b)(?>\ +-\w+)++\ +\S+\ +\S+\ +
+            | (?:add_user|change_password|authenticate_user)\ +\S+\ +  # rabbitmqctl
+            | mc\ +(?:alias\ +set|config\ +host\ +add)(?:\ +\S+){3}\ +
+            | openssl\ +passwd(?>\ +-salt\ +\S+|\ +-\w+)*+\ +
+            | ldap(?:search|add|modify|delete|whoami)\b[^|;\n]{0,200}?\ -w\ *
+            | (?:sqlcmd|bcp|ipmitool|mosquitto_[ps]ub)\b[^|;\n]{0,200}?\ -P\ *
+            | masterauth[ =]+  # Redis
+            | (?:consul|nomad|serf)\b[^|;\n]{0,400}?\ --?encrypt[ =]+
+            | discord(?:app)?\.com/api/webhooks/ | office\.com/webhook\w*/ | api\.telegram\.org/bot
+            | (?i:identified\ +(?:with\ +\w+\ +)?by)\ +
+          ) ('[^']*'|"[^"]*"|[^\s&;|<>'"]+)""",
+    re.VERBOSE,
+)
+_PIPED = re.compile(
+    r"""\becho\ +(?:-\w+\ +)?('[^']*'|"[^"]*"|[^\s|]+)\ *\|
+        (?=\ *(?:sudo\ +)?(?:chpasswd|passwd|htpasswd|kinit)\b|[^|;&\n]{0,200}--password-stdin)""",
+    re.VERBOSE,
+)
+_BY_FORM = re.compile(
+    r"""\b( gh[pousr]_\w{30,} | github_pat_\w{30,} | glpat-[\w-]{20,} | xox[abprs]-[\w-]{20,} | [sr]k_live_\w{16,}
+          | AIza[\w-]{35} | eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]{8,} )""",
+    re.VERBOSE,
+)
+_ASSIGNED = re.compile(r"""(?<![\w.-])([\w.-]++)(?:=|"\s*:\s*(?="))(?=('[^']*'|"[^"]*"|[^\s;&'"]{1,4000}))""")
+_NAMED = re.compile(
+    r"""(?<![\w.-])((?:(?:-e|--env)[ =](?=\w+=))?([\w.-]++))(?=(?:=|"?:\ *|\ +)('[^']*'|"[^"]*"|[^\s;&'"]{1,200}))"""
+)
+_GOES_ON = re.compile(r"""['";&][^\s&]""")
+_KEY_OPTION = re.compile(r"""(?<!\S)(--[\w.-]++)\ +(?!-)('[^']*'|"[^"]*"|[^\s;&'"]+)""")
+_OPTION = re.compile(r"(-[\w.-]+)=(.+)", re.DOTALL)
+_CONTEXT = 12  # arguments
+_EXCERPT = 30  # characters
+
+
+def spans(
+    text: str, known: Iterable[Span], earlier: Sequence[str] | None = None, *, strict: bool = False
+) -> list[Span]:
+    """Return where a text has secrets, in order and without overlap.
+
+    `known`: where it has values that are known as secrets. `earlier`: if the text is an argument, those before it.
+    `strict`: also return what looks like a setting, such as the value of `--token-ttl`.
+    """
+    before = earlier[-1] if earlier else ""
+    lead = f"{before} " if before.startswith("-") and "=" not in before else ""
+    whole = lead + text
+    found = [
+        (max(start - len(lead), 0), end - len(lead))
+        for span in _suspects(whole, strict)
+        for start, end in _literal(whole, *span)
+        if end > len(lead)
+    ]
+    if lead and found and found[0][0] == 0:
+        return [(0, len(text))]  # no shell splits an argument at its blanks
+    found += _in_argument(text, earlier, strict) if earlier is not None else []
+    found += known
+    merged: list[Span] = []
+    for start, end in sorted(found):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(end, merged[-1][1])
+        else:
+            merged.append((start, end))
+    return merged
+
+
+def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
+    """Return the words around one of the `secrets` of a text, up to its neighbours: `… -u root -p<VALUE> shop`."""
+    start, end = secrets[index]
+    earliest = secrets[index - 1][1] if index else 0
+    latest = secrets[index + 1][0] if index + 1 < len(secrets) else len(text)
+    left, right = max(earliest, start - _EXCERPT), min(latest, end + _EXCERPT // 2)
+    shown = f"{'…' if left else ''}{text[left:start]}<VALUE>{text[end:right]}{'…' if right < len(text) else ''}"
+    return "".join(char if char.isprintable() else " " for char in shown)
+
+
+def _suspects(text: str, strict: bool) -> list[Span]:
+    found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, _BY_FORM) for match in rule.finditer(text)]
+    if not strict:
+        text = _NAMED.sub(_without_harmless_name, text)
+    for match in (*_ASSIGNED.finditer(text), *_KEY_OPTION.finditer(text)):
+        if _is_secret_field(match[1], match[2].strip("'\"")):
+            found.append(match.span(2))
+    return [*found, *_masked_spans(text), *(match.span(1) for match in _MORE.finditer(text))]
+
+
+def _without_harmless_name(match: re.Match[str]) -> str:
+    """Hide a name such as `--token-ttl` from the rules that go by names. The text keeps its length."""
+    whole, name, value = match[1], match[2], match[3].strip("'\"")
+    if whole == name and not is_suspect(name):
+        return whole
+    has_more = _GOES_ON.match(match.string, match.end(3)) and is_secret_pair(name, "word")
+    is_harmless = value and is_setting(value) and not is_secret_pair(name, value) and not has_more
+    return "x" * len(whole) if is_harmless else whole
+
+
+def _is_secret_field(name: str, value: str) -> bool:
+    """Whether an option or a field, such as `AccountKey` in a connection string, is a key. `mask` has the rest."""
+    if name.lower().lstrip("-") == "key" and is_setting(value):
+        return False
+    return name.lower().endswith("key") and is_secret_pair(name, value)
+
+
+def _in_argument(text: str, earlier: Sequence[str], strict: bool) -> list[Span]:
+    """Return the secret of an argument that no shell reads: a blank does not end it, and `$` begins no variable."""
+    if (option := _OPTION.fullmatch(text)) and _is_secret_option(option[1], option[2], strict):
+        return [option.span(2)]
+    follows_option = earlier and re.fullmatch(r"-[\w.-]+", earlier[-1]) and text[:1] != "-"
+    if follows_option and _is_secret_option(earlier[-1], text, strict):
+        return [(0, len(text))]
+    # `-p` is known only by its program, or by the user before it. The value is the argument, or follows the letter.
+    lead = "".join(f"{word} " for word in (*earlier[:1], *earlier[1:][-_CONTEXT:]))
+    line = lead + text
+    suspects = _suspects(line, strict) if lead else []
+    starts = [start - len(lead) for span in suspects for start, _ in _literal(line, *span)]
+    return [(start, len(text)) for start in starts if start >= 0 and re.fullmatch("(?:-.|['\"])?", text[:start])]
+
+
+def _is_secret_option(name: str, value: str, strict: bool) -> bool:
+    is_secret = may_be_secret_pair if strict else is_secret_pair
+    return is_secret(name, value) and not value.startswith("/")  # `--key /etc/tls.key`; `mask` has the rest
+
+
+def _masked_spans(text: str) -> list[Span]:
+    """Return the parts that `mask` replaces; the whole text if they cannot be separated from the rest."""
+    if (masked := mask(text)) == text:
+        return []
+    first, *rest = masked.split(MASK)
+    if not rest or MASK in text or not text.startswith(first) or not text.endswith(rest[-1]):
+        return [(0, len(text))]
+    found, start = [], len(first)
+    for number, kept in enumerate(rest, 1):
+        end = len(text) - len(kept) if number == len(rest) else text.find(kept, start + 1)
+        if end <= start or (number < len(rest) and len(kept) < 3 and text.count(kept, start) > len(rest)):
+            return [(0, len(text))]
+        found.append((start, end))
+        start = end + len(kept)
+    return found
+
+
+def _literal(text: str, start: int, end: int) -> list[Span]:
+    """Return a suspect part without the shell's punctuation; nothing if it is a variable, a command or a path."""
+    if (start, end) == (0, len(text)):
+        return [(start, end)]
+    value = text[start:end].removesuffix(";")
+    if len(value) > 1 and value[0] in "'\"" and value[-1] == value[0]:
+        start, value = start + 1, value[1:-1]
+    is_path = value.startswith("/") and NAMES_FILE.search(text, max(0, start - 10), start)
+    is_expanded = text[start - 1 : start] != "'" and all(map(_NO_LITERAL.fullmatch, value.split(":")))
+    return [] if not value or is_path or is_expanded else [(start, start + len(value))]

@@ -1,0 +1,326 @@
+"""The definitions of Marathon's apps, saved and restored through its API. Apps that equal the backup are not touched.
+
+Definitions contain secrets that the parameters do not know. So results and gates name fields, and show no values.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
+from functools import cached_property, partial
+from graphlib import CycleError, TopologicalSorter
+from typing import Any
+
+import pandas as pd
+
+from runbook.errors import (
+    ApplyFailed,
+    BackupError,
+    CheckFailed,
+    SecretError,
+    ServiceError,
+    StepFailed,
+)
+from runbook.events import emit_progress
+from runbook.operations.backup.addresses import MovedAddresses
+from runbook.operations.backup.apps import service_ports
+from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.engine.step import Change
+from runbook.remote.gates.request import GateRequest
+from runbook.secrets import mask
+from runbook.services.common.host_data import host_data
+from runbook.services.marathon.apps import (
+    STATE,
+    App,
+    app_id,
+    dependencies_of,
+    docker_of,
+    field_values,
+    hosts_of,
+    without_fields,
+)
+from runbook.services.marathon.client import Json, Marathon
+from runbook.services.marathon.completeness import is_complete, with_known_health
+from runbook.services.marathon.deployments import AbsentApp, DeployedApp
+from runbook.services.marathon.own_apps import NAMED, dependency_runs
+from runbook.services.marathon.shared_data import DataWriters
+from runbook.steps.api import SILENT
+from runbook.store import Backup, BackupWriter
+from runbook.wording import first, plural
+
+ENTRY = "apps/apps.json"
+"""Has `apps`, each with `definition`, `hosts` of its tasks, and `ran`; `groups`, their dependencies; `registry`, its
+address; and from format 2 on `version`, that of Marathon."""
+
+
+class _OneVersion(Marathon):
+    """A client that asks for Marathon's version and settings once, instead of once for each app."""
+
+    def info(self) -> Json:
+        return self._info
+
+    @cached_property
+    def _info(self) -> Json:
+        return super().info()
+
+
+@dataclass(frozen=True)
+class _AppsPlan(RestorePlan):
+    restores: Sequence[AppRestore] = ()
+    saved: Mapping[str, SavedApp] = field(default_factory=dict)
+    imageless: Mapping[str, str] = field(default_factory=dict)  # by app, which image it lacks
+
+
+class AppDefinitions(RestorablePart):
+    """A restore creates and changes apps in the order of their dependencies. Apps that the backup lacks are kept."""
+
+    name = "apps"
+
+    def applies(self) -> bool:
+        return bool(self.site.having("marathon"))
+
+    def preview(self) -> str:
+        with Marathon.of(self.site) as marathon:
+            apps = marathon.apps()
+        return "; not covered: ".join([plural(len(apps), "app"), *self._uncovered_data(apps)])
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        with _OneVersion.of(self.site) as marathon:
+            apps = with_known_health(_with_tasks(marathon).values(), lambda: _with_tasks(marathon).values())
+            groups, pods = marathon.group_dependencies(), marathon.pods()
+            version = marathon.info()["version"]
+        saved = {
+            app["id"]: {"definition": without_fields(app, STATE), "hosts": hosts_of(app), "ran": is_complete(app)}
+            for app in apps
+        }
+        writer.add_json(
+            ENTRY, {"apps": saved, "groups": groups, "registry": self.site.registry_address, "version": version}
+        )
+        writer.uncovered += [*self._uncovered_data(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
+        return {"text": plural(len(apps), "app"), "holds": sorted(f"app {name}" for name in saved)}
+
+    def _uncovered_data(self, apps: Sequence[App]) -> list[str]:
+        covered = {*self.selection.data, self._mysql}
+        return [
+            f"the data of {app['id']} in {', '.join(data)}"
+            for app in apps
+            if (data := host_data(app)) and app["id"] not in covered
+        ]
+
+    @property
+    def _mysql(self) -> str | None:
+        """The id of the app that chapter 6 deploys, with the files and checks that it needs."""
+        return app_id(self.site.mysql.app) if self.site.mysql.image in self.site.images else None
+
+    def needs(self, backup: Backup) -> list[str]:
+        saved = backup.json(ENTRY)["apps"]
+        if self._mysql in self.selection.apps:
+            hint = "run chapter 6 of the rollout; for its data, restore with --only database"
+            raise BackupError(f"{self._mysql} is MySQL, which a restore does not deploy", hint)
+        if missing := [name for name in self.selection.apps if name not in saved]:
+            hint = f"its apps are {first(list(saved), NAMED) or 'none'}"
+            raise BackupError(f"backup {backup.id} has no app {', '.join(missing)}", hint)
+        return [ENTRY]
+
+    def plan(self, backup: Backup) -> RestorePlan:
+        content, moved = backup.json(ENTRY), MovedAddresses.of(backup, self.site)
+        saved = {name: self._saved(app, content, moved) for name, app in content["apps"].items()}
+        chosen = [saved[name] for name in _in_order(saved) if name in (self.selection.apps or saved)]
+        chosen = [app for app in chosen if app.id != self._mysql]
+        with _OneVersion.of(self.site) as marathon:
+            current = _with_tasks(marathon)
+            chosen, notes = _adapted(marathon, chosen, saved.values(), current)
+            writers = DataWriters(self.site, [app.definition for app in chosen])
+            planner = AppPlanner(self.site, marathon, content.get("version", ""), writers)
+            restores = [item for app in chosen if (item := planner.plan(app, current.get(app.id)))]
+        images = AppImages(self.site)
+        imageless = {item.app.id: text for item in restores if (text := images.obstacle(item, self.coming))}
+        if not self.selection.apps:  # one lost image must not keep all apps away; for named ones it is a precondition
+            restores = [replace(item, obstacle=imageless.get(item.app.id, item.obstacle)) for item in restores]
+        notes += [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
+        if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
+            notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
+        rows = (
+            Difference(
+                "marathon",
+                f"app {item.app.id}",
+                item.summary,
+                overwrites=item.sends and item.exists,
+                waits=not item.sends,
+                obstacle=item.obstacle,
+            )
+            for item in restores
+        )
+        return _AppsPlan(tuple(rows), tuple(_requests(restores)), tuple(notes), restores, saved, imageless)
+
+    def _saved(self, app: Mapping[str, Any], content: Mapping[str, Any], moved: MovedAddresses) -> SavedApp:
+        definition = deepcopy(app["definition"])
+        for words in definition.get("constraints") or ():
+            if words[0] in ("hostname", "@hostname") and len(words) == 3:
+                words[2] = _moved_pattern(words[2], moved)
+        registry, _, rest = docker_of(definition).get("image", "").partition("/")
+        if rest and any(mark in registry for mark in ".:"):  # otherwise it is a user of Docker Hub
+            own = self.site.registry_address if registry == content["registry"] else None
+            docker_of(definition)["image"] = f"{own or moved.replace(registry)}/{rest}"
+        inherited = (
+            name for group, names in content["groups"].items() if _is_in(definition["id"], group) for name in names
+        )
+        needs = tuple(sorted({*dependencies_of(definition), *inherited}))
+        return SavedApp(definition, tuple(map(moved.replace, app["hosts"])), app["ran"], needs)
+
+    def _notes(
+        self, item: AppRestore, backup: Backup, content: Mapping[str, Any], moved: MovedAddresses
+    ) -> Iterator[str]:
+        name = item.app.id
+        values = field_values(without_fields(item.app.definition, ["constraints", "container.docker.image"]))
+        if stale := [path for path, value in values.items() if moved.replace(value) != value]:
+            yield f"{name}: {first(stale, NAMED)} has a former address of a host: correct it after the restore"
+        if not item.app.ran:
+            yield f"{name} did not run all its instances when it was saved, and is not waited for"
+        if not item.exists:
+            for text in backup.manifest.uncovered:
+                if text.startswith(f"the data of {name} in "):
+                    yield f"the backup does not have {text}"
+            if groups := [group for group in content["groups"] if _is_in(name, group)]:
+                yield f"{name}: the dependencies of {', '.join(groups)} set the order, but are not sent to Marathon"
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        assert isinstance(plan, _AppsPlan)
+        names = [item.app.id for item in plan.restores if item.sends and not item.obstacle]
+        claim = "no deployment locks an app that is restored"
+        conditions = [Precondition(claim, partial(self._are_unlocked, names), patience=20.0)] if names else []
+        return conditions + [
+            Precondition(f"{name} has its image", partial(CheckOutcome, False, plan.imageless[name]), patience=0)
+            for name in names
+            if name in plan.imageless
+        ]
+
+    def _are_unlocked(self, names: Sequence[str]) -> CheckOutcome:
+        """Marathon refuses to change an app during its deployment, and that of a bad release never ends."""
+        with Marathon.of(self.site) as marathon:
+            deployments = marathon.deployments()
+        locks = [f"{item['id']} locks {name}" for item in deployments for name in item["affectedApps"] if name in names]
+        hint = (
+            "wait until the deployment ends, or cancel it in Marathon: DELETE /v2/deployments/ID?force=true; "
+            "or restore the rest: --without apps, and other apps with --apps"
+        )
+        return CheckOutcome(not locks, first(locks, NAMED) or "none is being deployed", hint=hint)
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:
+        """An app that fails, or cannot be created, stops those that depend on it; the others continue."""
+        assert isinstance(plan, _AppsPlan)
+        failures = dict(plan.imageless)
+        absent = [item.app.id for item in plan.restores if item.obstacle and not item.exists]
+        absent = [name for name in absent if name not in failures]
+        feasible = [item for item in plan.restores if not item.obstacle and item.app.id not in failures]
+        images, planned = AppImages(self.site), [item.app.definition for item in plan.restores]
+        with _OneVersion.of(self.site) as marathon:
+            planner = AppPlanner(self.site, marathon, backup.json(ENTRY).get("version", ""))
+            for done, item in enumerate(feasible):
+                emit_progress("restore apps", host="marathon", done=done, total=len(feasible))
+                if stopped := [
+                    name for name in (*absent, *failures) if any(_is_in(name, need) for need in item.app.needs)
+                ]:
+                    failures[item.app.id] = f"not changed, because it depends on {', '.join(stopped)}"
+                    continue
+                try:
+                    writers = DataWriters(self.site, planned)  # read again for each app
+                    self._restore_app(replace(planner, writers=writers), images, item, plan.saved)
+                except SILENT:
+                    raise
+                except (ApplyFailed, CheckFailed, SecretError, ServiceError, StepFailed) as error:
+                    failures[item.app.id] = mask(f"{error.message}; {error.hint or 'restore again'}")
+        return {f"app {name}": reason for name, reason in failures.items()}
+
+    def _restore_app(
+        self, planner: AppPlanner, images: AppImages, item: AppRestore, saved: Mapping[str, SavedApp]
+    ) -> None:
+        marathon = planner.marathon
+        app, step = item.app, DeployedApp(self.site, item.app.definition)
+        step.prepare(marathon)
+        for need in app.needs if item.sends else ():
+            members = [other for name, other in saved.items() if _is_in(name, need)]
+            if members and all(other.ran for other in members):  # what did not run then is not needed now
+                require([Precondition(f"{need} runs before {app.id}", partial(dependency_runs, marathon, need))])
+        images.require(item)
+        now = planner.plan(app, marathon.find(app.id))  # the earlier apps may have taken minutes
+        if now is None:
+            return
+        if now.sends and now != item:
+            raise StepFailed("not changed, because its definition or its tasks changed since the plan")
+        if now.deletes:
+            deletion = AbsentApp(self.site, app.id)
+            deletion.verify(marathon, None, deletion.apply(marathon, deletion.foreseen()))
+        try:
+            applied = step.apply(marathon, Change(now.summary)) if now.sends else None
+        except (ServiceError, StepFailed) as error:
+            if now.deletes:
+                error.message = f"{app.id} is deleted, and its creation failed: {error.message}"
+            raise
+        if app.ran:
+            step.verify(marathon, None, applied)
+
+
+def _with_tasks(marathon: Marathon) -> dict[str, App]:
+    """Return all apps by id, each with its tasks, from two requests."""
+    tasks = defaultdict(list)
+    for task in marathon.tasks():
+        tasks[task["appId"]].append(task)
+    return {app["id"]: {**app, "tasks": tasks[app["id"]]} for app in marathon.apps()}
+
+
+def _adapted(
+    marathon: Marathon, apps: Sequence[SavedApp], saved: Iterable[SavedApp], current: Mapping[str, App]
+) -> tuple[list[SavedApp], list[str]]:
+    """Return the apps without what Marathon would refuse now, and a note for each such deviation from the backup."""
+    adapted, notes = [], []
+    holders = service_ports.holders(current.values())
+    reserved = {*holders, *service_ports.holders(app.definition for app in saved)}
+    for app in apps:
+        existing = current.get(app.id)
+        if withheld := marathon.withheld_dependencies(app.definition, existing):
+            notes.append(
+                f"{app.id}: the dependency on {', '.join(withheld)} sets the order, but is not sent: this version of "
+                "Marathon refuses one outside the app's group"
+            )
+        ports = service_ports.successors(app.definition, existing, holders, reserved)
+        notes += (f"{app.id} gets the service port {new}: {holders[old]} has its {old}" for old, new in ports.items())
+        definition = service_ports.replaced(marathon.sendable(app.definition, existing), ports)
+        adapted.append(replace(app, definition=definition))
+    return adapted, notes
+
+
+def _is_in(app: str, app_or_group: str) -> bool:
+    return f"{app}/".startswith(f"{app_or_group.rstrip('/')}/")
+
+
+def _in_order(apps: Mapping[str, SavedApp]) -> list[str]:
+    """Return the ids, each after those that it needs. Raises BackupError for a cycle, which Marathon refuses too."""
+    needed = {
+        name: [other for need in app.needs for other in apps if other != name and _is_in(other, need)]
+        for name, app in apps.items()
+    }
+    try:
+        return list(TopologicalSorter(needed).static_order())
+    except CycleError as error:
+        raise BackupError(f"apps depend on each other: {' -> '.join(error.args[1])}", "use another backup") from error
+
+
+def _moved_pattern(value: str, moved: MovedAddresses) -> str:
+    """Return the value of a constraint with the new addresses. That of LIKE is a regular expression."""
+    escaped = {old.replace(".", "\\."): new.replace(".", "\\.") for old, new in moved.new.items()}
+    return MovedAddresses({**escaped, **moved.new}).replace(value)
+
+
+def _requests(restores: Sequence[AppRestore]) -> Iterator[GateRequest]:
+    """Yield one request for each gate, with every task that may end."""
+    for gate in sorted({gate for item in restores for gate in item.gates}):
+        concerned = [item for item in restores if gate in item.gates]
+        table = pd.DataFrame(
+            [row for item in concerned for row in item.rows], columns=["app", "task", "host", "change"]
+        )
+        yield GateRequest(gate, f"restore {first([item.app.id for item in concerned], NAMED)}", table)

@@ -1,0 +1,206 @@
+"""A data directory on its host: the scripts that examine, pack, unpack and switch it.
+
+A restore unpacks into `PATH.runbook-restoring`. From before its first switch until after its last, each of its
+directories has the file `PATH.runbook-switching` beside it.
+
+Sources: tar(1) and sparse.c of GNU; tar.spec of Red Hat, which adds `--xattrs` to tar 1.26.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import datetime
+from pathlib import PurePosixPath
+
+from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
+from runbook.remote.engine.step import check_path
+from runbook.remote.hosts import Hosts
+from runbook.remote.probes import INSPECT_EACH
+from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.remote.ssh.streams import read_stream
+from runbook.services.mysql.host import overlap
+from runbook.site import Site
+
+_SYSTEM = (
+    *("/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/root/.ssh", "/run", "/sbin", "/sys", "/usr"),
+    *("/var/lib/docker", "/var/lib/rpm", "/var/run", "/var/spool/cron"),
+)
+_SHARED = ("/home", "/tmp", "/var/log", "/var/tmp")
+"""Directories that are never the data of one app, although one below them may be."""
+
+_STAGED, _MARK = ".runbook-restoring", ".runbook-switching"
+_TRAILER = 1 << 14
+"""Bytes after an archive that have the warnings of tar, filled up with zeros."""
+_XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for pattern in ATTRIBUTES)])
+
+_EXAMINE = """\
+d=$(readlink -m {directory}) || exit 1
+printf 'resolved=%s\\n' "$d"
+if [ -d "$d" ]; then echo kind=directory; elif [ -e "$d" ]; then echo kind=other; else echo kind=absent; fi
+if [ -e "$d{mark}" ]; then echo marked=yes; else echo marked=no; fi
+if [ -e "$d{staged}" ]; then echo staged=yes; else echo staged=no; fi
+p=$d; until [ -e "$p" ]; do p=$(dirname "$p"); done
+printf 'disk=%s\\n' "$(stat -c %m "$p")"
+df -Pk "$p" | awk 'END {{ print "free=" $4 }}'
+"""
+MOUNTS = f"""{INSPECT_EACH}\
+command -v docker >/dev/null || exit 0
+ids=$(timeout 30 docker ps -q) || exit 1
+inspect_each '{{{{range .Mounts}}}}{{{{if .RW}}}}{{{{println .Source}}}}{{{{end}}}}{{{{end}}}}' $ids |
+  while IFS= read -r m; do [ -z "$m" ] || printf 'mount=%s\\n' "$(readlink -m "$m")"; done
+"""
+"""The sh text that prints the paths to which running containers may write."""
+# By default, headers have the time of access and tar's process id, as do the sparse formats after 0.0: an unchanged
+# directory would be stored again. tar 1.26 reads holes to find them, and prints nothing meanwhile, hence the beats.
+# Status 1 means that files changed, shrank or vanished while they were read. The mildest warnings come last.
+_ARCHIVE = """\
+pack() {{
+  LC_ALL=C tar -cf - --hard-dereference --numeric-owner --format=posix --sparse --sparse-version=0.0 {xattrs} \\
+    --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime -C {directory} . 2>&1 >&3 &
+  packer=$!
+  (
+    exec >/dev/null 3>&-
+    had=
+    while sleep 1 2>/dev/null && has=$(grep rchar "/proc/$packer/io" 2>/dev/null); do
+      [ "$has" = "$had" ] || beat
+      had=$has
+    done
+  ) &
+  watcher=$!
+  wait "$packer"; packed=$?
+  kill "$watcher" 2>/dev/null
+  [ "$packed" -le 1 ]
+}}
+{{ warnings=$(pack); }} 3>&1 || {{ printf '%s\\n' "$warnings" >&2; exit 2; }}
+{{
+  printf '%s\\n' "$warnings" | grep 'File shrank'
+  printf '%s\\n' "$warnings" | grep -v -e 'File shrank' -e 'file changed as we read it$' -e 'socket ignored$'
+  printf '%s\\n' "$warnings" | grep 'file changed as we read it$'
+  head -c {trailer} /dev/zero
+}} 2>/dev/null | head -c {trailer}
+"""
+# Without setfacl, all files would inherit the default ACL of the parent directory.
+_UNPACK = """\
+s={staged}
+rm -rf "$s" && mkdir -p "$s" || exit 1
+setfacl -b "$s" 2>/dev/null
+LC_ALL=C tar -xpf - --numeric-owner {xattrs} -C "$s" && cat >/dev/null && input_complete || {{ rm -rf "$s"; exit 1; }}
+"""
+_BEGIN = """\
+set -e
+cat >/dev/null
+d={directory}; s={staged}
+if [ -d "$d" ] && selinuxenabled 2>/dev/null; then chcon -R -h --reference="$d" "$s"; fi
+echo 'A restore of this directory has not finished. Run it again before you start the app.' > "$d{mark}"
+sync
+"""
+_SWAP = """\
+set -e
+cat >/dev/null
+d={directory}; s={staged}; aside={aside}
+[ -d "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
+while [ -e "$aside" ]; do aside=$aside+; done
+if [ -e "$d" ]; then mv -nT "$d" "$aside"; fi
+[ ! -e "$d" ] || {{ echo "$d could not be moved aside" >&2; exit 1; }}
+mv -T "$s" "$d"
+sync
+"""
+
+
+@dataclass(frozen=True, order=True)
+class AppDirectory:
+    """A directory on the host with this name, to which apps write. Methods with `hosts` raise like `read_stream`."""
+
+    host: str
+    path: str
+
+    @property
+    def entry(self) -> str:
+        """Its name in a backup."""
+        return f"data/{self.host}{self.path}.tar"
+
+    @property
+    def item(self) -> str:
+        """Its name in a summary and in results."""
+        return f"data {self}"
+
+    @property
+    def staged(self) -> AppDirectory:
+        """The directory beside it, into which a restore unpacks."""
+        return replace(self, path=self.path + _STAGED)
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.path}"
+
+    def contains(self, other: AppDirectory) -> bool:
+        """Return whether `other` is this directory, or lies below it."""
+        return self.host == other.host and PurePosixPath(other.path).is_relative_to(self.path)
+
+    def examine_script(self) -> str:
+        """Return the sh text that prints `resolved`, `kind`, `marked`, `staged`, `disk`, and `free` in KiB."""
+        return _EXAMINE.format(directory=quote(self.path), mark=_MARK, staged=_STAGED)
+
+    def usage_script(self) -> str:
+        """Return the sh text that prints the KiB that it takes."""
+        return f"du -sk {quote(self.path)} | awk '{{ print \"used=\" $1 }}'\n"
+
+    def archive_script(self) -> str:
+        """Return the sh text that prints its archive, and then the warnings."""
+        return _ARCHIVE.format(directory=quote(self.path), xattrs=_XATTRS, trailer=_TRAILER)
+
+    def unpack_script(self) -> str:
+        """Return the sh text that unpacks its input into `staged`."""
+        return _UNPACK.format(staged=quote(self.staged.path), xattrs=_XATTRS)
+
+    def mark_script(self) -> str:
+        """Return the sh text that gives `staged` its label of SELinux, and notes that the switch begins."""
+        return _BEGIN.format(directory=quote(self.path), staged=quote(self.staged.path), mark=_MARK)
+
+    def swap_script(self, now: datetime) -> str:
+        """Return the sh text that moves it aside, and `staged` into its place."""
+        aside = quote(f"{self.path}.before-restore-{now:%Y%m%dT%H%M%SZ}")
+        return _SWAP.format(directory=quote(self.path), staged=quote(self.staged.path), aside=aside)
+
+    def unmark_script(self) -> str:
+        """Return the sh text that notes that all directories are switched."""
+        return f"cat >/dev/null\nrm -f {quote(self.path + _MARK)}\n"
+
+    def ask(self, hosts: Hosts, script: str, silence: float = 60) -> str:
+        """Return the output of a read-only script on its host."""
+        chunks = read_stream(hosts.session(self.host), script, f"examine {self.path}", silence=silence)
+        return b"".join(chunks).decode(errors="replace")
+
+    def examine(self, hosts: Hosts) -> Facts:
+        """Return the facts of `examine_script`."""
+        return facts(self.ask(hosts, self.examine_script()))
+
+    def archive(self, hosts: Hosts, warnings: list[str]) -> Iterator[bytes]:
+        """Yield its archive. Then add to `warnings` the files that tar padded, missed, or found changing."""
+        held = b""
+        for chunk in read_stream(hosts.session(self.host), self.archive_script(), f"read {self.path}"):
+            held += chunk
+            yield held[:-_TRAILER]
+            held = held[-_TRAILER:]
+        lines = held.rstrip(b"\0").decode(errors="replace").splitlines()
+        warnings += [line.removeprefix("tar: ") for line in lines if line]
+
+    def summary(self, hosts: Hosts) -> TreeSummary:
+        """Read all that it has now."""
+        return TreeSummary.read(self.archive(hosts, []), str(self))
+
+
+def objection_to(site: Site, path: str) -> str | None:
+    """Return why a directory cannot be the data of an app; None if it can."""
+    try:
+        check_path(path)
+    except ValueError:
+        return "it is not a plain path"
+    mesos, zookeeper = site.mesos, site.zookeeper
+    cluster = (mesos.master.work_dir, mesos.slave.work_dir, zookeeper.data_dir, zookeeper.home, state_path())
+    others = [
+        other for other in (*_SYSTEM, *cluster, site.mysql.volume, site.registry.data_dir) if overlap(path, other)
+    ]
+    others += [other for other in _SHARED if PurePosixPath(other).is_relative_to(path)]
+    return f"it overlaps {others[0]}, which belongs to the host or the cluster" if others else None

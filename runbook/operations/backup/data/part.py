@@ -1,0 +1,304 @@
+"""The part `data`: the directories of the hosts to which chosen apps write.
+
+Files are copied one after another, so the copy of a running app may match no moment. Owners are kept as numbers, as
+containers see them. Holes, ACLs and extended attributes are kept; hard links become copies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import pandas as pd
+
+from runbook.errors import BackupError, HostUnreachable, StepFailed
+from runbook.operations.backup.data.directory import MOUNTS, AppDirectory, objection_to
+from runbook.operations.backup.data.saving import DataSurvey
+from runbook.operations.backup.data.summary import TreeSummary
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.selection import BackupSelection
+from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.diff import ABSENT, before_after
+from runbook.remote.gates.request import GateRequest
+from runbook.remote.hosts import Hosts
+from runbook.remote.probes import values
+from runbook.remote.ssh.shell import Facts, facts
+from runbook.remote.ssh.streams import SILENCE, write_stream
+from runbook.services.marathon.apps import without_ended
+from runbook.services.marathon.client import Marathon
+from runbook.services.mysql.host import overlap
+from runbook.store import Backup, BackupWriter
+from runbook.wording import size
+
+RESTORE_DATA = "restore-data"
+"""The gate before the data directory of an app is moved aside, and replaced by that of a backup."""
+
+_FINISH = "finish the interrupted restore"
+_ATTRIBUTES_DIFFER = "its files are restored, but not all ACLs and extended attributes: check that its disk has them"
+
+
+@dataclass
+class DataTarget:
+    """A directory, with the links in its path resolved, and the entry that belongs there.
+
+    `covers`: the state of each saved directory that is this one or lies within it. `apps` write to any of them.
+    """
+
+    directory: AppDirectory
+    entry: str
+    state: Facts
+    covers: dict[AppDirectory, Facts]
+    apps: set[str]
+
+
+@dataclass(frozen=True)
+class DataPlan(RestorePlan):
+    """`replaced`: the targets that differ. `switched`: those that an interrupted restore has already put in place."""
+
+    replaced: Sequence[DataTarget] = ()
+    switched: Sequence[DataTarget] = ()
+
+
+class DataPart(RestorablePart):
+    """A restore moves each directory that differs aside, so it overwrites nothing. The app must be stopped.
+
+    A directory does not fail alone in a restore: the apps would be started without their data.
+    """
+
+    name = "data"
+
+    def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
+        super().__init__(hosts, selection)
+        self._summaries: dict[str, TreeSummary] = {}  # by the digest of the entry: a restore plans several times
+
+    def applies(self) -> bool:
+        return bool(self.selection.data)
+
+    def preview(self) -> str:
+        survey = DataSurvey(self.hosts, self.selection.data)
+        if not survey.directories:
+            message = "; ".join(f"{item}: {reason}" for item, reason in survey.lacks.items())
+            raise BackupError(message, "name apps that write to a directory of a host that can be reached")
+        return str(survey)
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        return DataSurvey(self.hosts, self.selection.data).save(writer)
+
+    def needs(self, backup: Backup) -> list[str]:
+        return sorted(directory.entry for directory in self._saved(backup))
+
+    def plan(self, backup: Backup) -> DataPlan:
+        differences, replaced, switched, rows = [], [], [], []
+        notes = self._limits(backup)
+        for target in self._targets(backup):
+            directory = target.directory
+            if difference := self._difference(backup, target):
+                differences.append(difference)
+                replaced.append(target)
+                rows.append((directory.host, directory.path, ", ".join(sorted(target.apps)), difference.summary))
+            elif target.state["marked"] == "yes":
+                differences.append(Difference(directory.host, directory.item, _FINISH, overwrites=False))
+                switched.append(target)
+            elif target.state["staged"] == "yes":
+                notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
+        if any(target.state["kind"] != "absent" for target in replaced):
+            notes.append("no backup undoes a restore of data: stop the app and move DIRECTORY.before-restore-TIME back")
+        question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
+        table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
+        requests = (GateRequest(RESTORE_DATA, question, table),) if rows else ()
+        return DataPlan(tuple(differences), requests, tuple(notes), replaced, switched)
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        assert isinstance(plan, DataPlan)
+        claims = []
+        for target in plan.replaced:
+            replaceable = partial(self._is_replaceable, backup, plan, target)
+            claims += [self._unused(target), Precondition(f"{target.directory} can be replaced", replaceable)]
+        return claims
+
+    def half_restored(self, backup: Backup) -> Sequence[str]:
+        """Raises HostUnreachable only if no other host shows a directory that is half restored."""
+        marked = []
+        errors: dict[str, HostUnreachable] = {}
+        for directory in self._saved(backup):
+            try:
+                if directory.host not in errors and directory.examine(self.hosts)["marked"] == "yes":
+                    marked.append(directory.item)
+            except HostUnreachable as error:
+                errors[directory.host] = error
+        if errors and not marked:
+            raise errors[min(errors)]
+        return marked
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
+        assert isinstance(plan, DataPlan)
+        reasons = {}
+        for target in plan.replaced:
+            if not self._has_attributes(backup, target, self._unpack(backup, target)):
+                reasons[target.directory.item] = _ATTRIBUTES_DIFFER
+        require(self._unused(target) for target in plan.replaced)  # unpacking may have taken hours
+        for target in plan.replaced:
+            self._require_in_place(target)
+        for target in plan.replaced:
+            self._run(target, target.directory.mark_script(), "mark")
+        now = datetime.now(UTC)
+        for target in plan.replaced:
+            self._run(target, target.directory.swap_script(now), "replace")
+        for target in plan.replaced:  # a restored directory may have brought a link
+            self._require_in_place(target)
+        for target in (*plan.replaced, *plan.switched):
+            self._run(target, target.directory.unmark_script(), "finish")
+        return reasons
+
+    def _unpack(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        """Unpack an archive beside its directory, and return it as read back. Raises StepFailed if its files differ."""
+        directory = target.directory
+        session, total = self.hosts.session(directory.host), backup.entry(target.entry).size
+        chunks = backup.chunks(target.entry)
+        write_stream(session, directory.unpack_script(), chunks, f"unpack {directory.path}", total=total)
+        unpacked = directory.staged.summary(self.hosts)
+        if unpacked != self._summary(backup, target):
+            message = f"{directory.staged} differs from the backup after unpacking; this run has replaced no directory"
+            raise StepFailed(message, "check that disk, and that root can set owners and modes on it; restore again")
+        return unpacked
+
+    def _run(self, target: DataTarget, script: str, verb: str) -> None:
+        write_stream(self.hosts.session(target.directory.host), script, [], f"{verb} {target.directory.path}")
+
+    def _require_in_place(self, target: DataTarget) -> None:
+        """Raise BackupError if a path now leads out of the directory that the gate named."""
+        for directory in target.covers:
+            resolved = AppDirectory(directory.host, directory.examine(self.hosts)["resolved"])
+            if not target.directory.contains(resolved):
+                message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
+                raise BackupError(message, "restore again: the plan then names that directory")
+
+    def _saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:
+        """Return the apps of each selected directory. Raises BackupError for an unknown app or host."""
+        recorded = [backup.entry(name).facts for name in backup.names("data/")]
+        saved = {AppDirectory(item["host"], item["path"]): set(item["apps"]) for item in recorded}
+        named = set(self.selection.data)
+        if unknown := named.difference(*saved.values()):
+            raise BackupError(f"backup {backup.id} has no data of {min(unknown)}", "use another backup")
+        chosen = {directory: apps for directory, apps in saved.items() if not named or apps & named}
+        for directory, apps in chosen.items():
+            backup.entry(directory.entry)  # its facts must match its name, which has no `..`
+            if directory.host not in self.site.names.values():
+                message = f"the data of {min(apps)} is from {directory.host}, and the site has no such host"
+                hint = f"give the host that replaces it the name {directory.host}; {_the_rest(chosen, directory.host)}"
+                raise BackupError(message, hint)
+        return chosen
+
+    def _targets(self, backup: Backup) -> list[DataTarget]:
+        """Return the places of the selected directories. Raises BackupError and HostUnreachable."""
+        saved = self._saved(backup)
+        states = {}
+        for directory in saved:
+            if backup.entry(directory.entry).facts.get("unfinished"):
+                message = f"backup {backup.id} has {directory} from the middle of a restore"
+                raise BackupError(message, "name an earlier backup with --backup")
+            try:
+                states[directory] = directory.examine(self.hosts)
+            except HostUnreachable as error:
+                hint = (
+                    f"bring {directory.host} back, or give its name to a new host; {_the_rest(saved, directory.host)}"
+                )
+                raise HostUnreachable(f"{directory} cannot be restored: {error.message}", hint) from error
+        targets: list[DataTarget] = []
+        for directory, state in sorted(states.items(), key=lambda item: item[1]["resolved"]):  # parents first
+            resolved = AppDirectory(directory.host, state["resolved"])
+            if objection := objection_to(self.site, resolved.path):
+                raise BackupError(f"{resolved} is not restored: {objection}", f"unpack {directory.entry} by hand")
+            if outer := next((target for target in targets if target.directory.contains(resolved)), None):
+                outer.covers[directory] = state
+                outer.apps |= saved[directory]
+            else:
+                targets.append(DataTarget(resolved, directory.entry, state, {directory: state}, saved[directory]))
+        return targets
+
+    def _limits(self, backup: Backup) -> list[str]:
+        """Return notes on what the backup missed of the selected data."""
+        summary, saved = backup.manifest.parts.get(self.name, {}), self._saved(backup)
+        warnings = summary.get("warnings", {})
+        items = [directory.item for directory in saved if directory.item in warnings]
+        notes = [f"{item} changed while it was saved: {warnings[item]}" for item in items]
+        if summary.get("lacks"):
+            lacking = {app for apps in saved.values() for app in apps} - set(summary["apps"])
+            notes += [f"the backup has only some of the directories of {app}" for app in sorted(lacking)]
+        return notes
+
+    def _difference(self, backup: Backup, target: DataTarget) -> Difference | None:
+        directory, saved = target.directory, self._summary(backup, target)
+
+        def difference(current: str, summary: str = "move aside and restore") -> Difference:
+            diff = before_after({directory.path: (current, str(saved))})
+            return Difference(directory.host, directory.item, summary, diff, overwrites=False)
+
+        if target.state["kind"] == "absent":
+            return difference(ABSENT, "create")
+        if target.state["kind"] == "other":
+            return difference("no directory")
+        try:
+            current = directory.summary(self.hosts)
+        except (BackupError, StepFailed) as error:  # it is kept, so no copy is needed
+            return difference(error.message, "cannot be read: move aside and restore")
+        if current != saved:
+            return difference(f"{current} (now)")
+        return None if self._has_attributes(backup, target, current) else difference("other ACLs or attributes")
+
+    def _summary(self, backup: Backup, target: DataTarget) -> TreeSummary:
+        digest = backup.entry(target.entry).sha256
+        if digest not in self._summaries:
+            self._summaries[digest] = TreeSummary.read(backup.chunks(target.entry), target.entry)
+        return self._summaries[digest]
+
+    def _has_attributes(self, backup: Backup, target: DataTarget, current: TreeSummary) -> bool:
+        """Return whether the ACLs and extended attributes are as saved. Format 1 has not saved them."""
+        are_saved = backup.entry(target.entry).facts.get("attributes")
+        return not are_saved or current.attributes == self._summary(backup, target).attributes
+
+    def _unused(self, target: DataTarget) -> Precondition:
+        directory, names = target.directory, sorted(target.apps)
+
+        def evaluate() -> CheckOutcome:
+            with Marathon.of(self.site) as marathon:
+                apps = [app for name in names if (app := marathon.find(name))]
+            if active := [app["id"] for app in apps if app["instances"] or without_ended(app.get("tasks"))]:
+                text = f"{', '.join(active)} has a task, or may start one"
+                return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
+            mounts = values(directory.ask(self.hosts, MOUNTS), "mount")
+            if used := [mount for mount in mounts if overlap(mount, directory.path)]:
+                return CheckOutcome(False, f"a running container has {used[0]}", hint="stop it", final=True)
+            return CheckOutcome(True, f"no task of {', '.join(names)}, and no container with the directory")
+
+        return Precondition(f"nothing writes to {directory}", evaluate)
+
+    def _is_replaceable(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
+        """Check that it can be moved, and that its disk has room for all directories that are unpacked there."""
+        host = target.directory.host
+        for state in target.covers.values():
+            if target.directory.contains(AppDirectory(host, state["disk"])):
+                text = f"{state['disk']} is a mount point, which cannot be moved aside"
+                return CheckOutcome(False, text, hint="unpack its archive by hand (runbook backup extract)", final=True)
+        needed, free = 0, int(target.directory.examine(self.hosts)["free"]) * 1024
+        for other in plan.replaced:
+            if (other.directory.host, other.state["disk"]) != (host, target.state["disk"]):
+                continue
+            needed += backup.entry(other.entry).size
+            if other.state["staged"] == "yes":  # what an interrupted restore has unpacked is removed
+                staged = other.directory.staged
+                free += int(facts(staged.ask(self.hosts, staged.usage_script(), SILENCE))["used"]) * 1024
+        return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)
+
+
+def _the_rest(saved: Mapping[AppDirectory, set[str]], host: str) -> str:
+    """Return a hint on how to restore what does not need a host."""
+    affected = {app for directory, apps in saved.items() if directory.host == host for app in apps}
+    others = sorted({app for apps in saved.values() for app in apps} - affected)
+    data = f"--data {','.join(others)}, then " if others else ""
+    return (
+        f"or restore the rest: {data}--without data, which lets {', '.join(sorted(affected))} start without this data"
+    )

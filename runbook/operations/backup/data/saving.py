@@ -1,0 +1,151 @@
+"""Find and save the data directories of apps. An app, a directory or a host that fails costs nothing else."""
+
+from __future__ import annotations
+
+import tarfile
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from runbook.errors import HostTimeout, HostUnreachable
+from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked
+from runbook.operations.backup.data.directory import AppDirectory, objection_to
+from runbook.remote.hosts import Hosts
+from runbook.services.common.host_data import Storage, data_volumes
+from runbook.services.marathon.apps import App, tied_to, without_ended
+from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.host_names import host_names
+from runbook.services.mysql.places import directories_of
+from runbook.store import BackupWriter
+from runbook.wording import first
+
+_NAMED = 20
+"""How many warnings of tar are kept for a directory."""
+
+
+class DataSurvey:
+    """The directories of the apps with these ids, on each slave that may run them. Raises ServiceError."""
+
+    def __init__(self, hosts: Hosts, names: Sequence[str]) -> None:
+        self._hosts = hosts
+        self._names = names
+        self._owners: dict[AppDirectory, set[str]] = {}  # also of those that could not be examined
+        self._marked: set[AppDirectory] = set()
+        self._unreachable: dict[str, str] = {}
+        self._uncovered: list[str] = []
+        self.lacks: dict[str, str] = {}
+        apps = self._apps()
+        self._running = _running(apps.values())
+        for name, app in apps.items():
+            if app:
+                self._find(name, app)
+            else:
+                self.lacks[f"app {name}"] = "Marathon has no such app"
+
+    @property
+    def directories(self) -> list[AppDirectory]:
+        """Those that exist, and have not failed."""
+        return sorted(directory for directory in self._owners if directory.item not in self.lacks)
+
+    def __str__(self) -> str:
+        text = first([str(directory) for directory in self.directories], 5) or "no directory"
+        if self.lacks:
+            text += f"; without {first(sorted(self.lacks), 5)}"
+        if self._marked:
+            text += f"; half restored: {first(sorted(map(str, self._marked)), 5)}"
+        if self._running:
+            text += f"; the copy may be inconsistent, because {', '.join(sorted(self._running))} runs"
+        return text
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        """Add the archives, and return the summary of the part. Its `apps` are those whose data is whole."""
+        writer.uncovered += self._uncovered
+        empty = []
+        warnings = {}
+        for directory in self.directories:
+            try:
+                files, messages = self._add(writer, directory)
+            except ARCHIVE_ERRORS as error:
+                self.lacks[directory.item] = error.message
+                continue
+            if not files:
+                empty.append(directory.item)
+            if messages:
+                warnings[directory.item] = first(messages, _NAMED)
+        writer.uncovered += [f"{item}: {text}" for item, text in warnings.items()]
+        self._running |= _running(self._apps().values())
+        whole = set(self.directories) - self._marked
+        damaged = {app for directory, apps in self._owners.items() if directory not in whole for app in apps}
+        summary = {
+            "text": str(self),
+            "holds": sorted(directory.item for directory in self.directories),
+            "apps": sorted({app for directory in whole for app in self._owners[directory]} - damaged),
+        }
+        optional = {"empty": sorted(empty), "lacks": self.lacks, "unfinished": bool(self._marked), "warnings": warnings}
+        return summary | {key: value for key, value in optional.items() if value}
+
+    def _add(self, writer: BackupWriter, directory: AppDirectory) -> tuple[int, list[str]]:
+        """Save a directory, and return the number of its files and the warnings of tar."""
+        files = 0
+        warnings: list[str] = []
+
+        def count(member: tarfile.TarInfo) -> None:
+            nonlocal files
+            files += not member.isdir()
+
+        writer.add(
+            directory.entry,
+            checked(directory.archive(self._hosts, warnings), str(directory), count),
+            host=directory.host,
+            path=directory.path,
+            apps=sorted(self._owners[directory]),
+            attributes=True,
+            unfinished=directory in self._marked,
+        )
+        return files, warnings
+
+    def _apps(self) -> dict[str, App | None]:
+        with Marathon.of(self._hosts.site) as marathon:
+            return {name: marathon.find(name) for name in self._names}
+
+    def _find(self, name: str, app: App) -> None:
+        site = self._hosts.site
+        tied = host_names(site).get(tied_to(app))
+        hosts = [tied] if tied else [host.name for host in site.having("mesos_slave")]
+        left = [f"{volume}: only paths are saved" for volume in data_volumes(app) if volume.storage is not Storage.PATH]
+        for path in directories_of(app):
+            if objection := objection_to(site, path):
+                left.append(f"{path}: {objection}")
+                continue
+            for directory in (AppDirectory(host, path) for host in hosts):
+                kind = self._kind(directory)
+                if kind == "other":
+                    left.append(f"{directory}: not a directory")
+                elif kind != "absent":
+                    self._owners.setdefault(directory, set()).add(name)
+        if any(name in apps for apps in self._owners.values()):
+            self._uncovered += [f"data of {name}: {text}" for text in left]
+        else:
+            self.lacks[f"app {name}"] = "; ".join([f"{name} has no data directory that can be saved", *left])
+
+    def _kind(self, directory: AppDirectory) -> str | None:
+        """Return what is at a path. None if data may be missed there; `lacks` then has the reason."""
+        if directory.host in self._unreachable:
+            self.lacks[directory.item] = self._unreachable[directory.host]
+            return None
+        try:
+            state = directory.examine(self._hosts)
+        except ARCHIVE_ERRORS as error:
+            if isinstance(error, HostUnreachable) and not isinstance(error, HostTimeout):  # one mount may hang
+                self._unreachable[directory.host] = error.message
+            self.lacks[directory.item] = error.message
+            return None
+        if state["marked"] == "yes":
+            self._marked.add(directory)
+            if state["kind"] != "directory":
+                self.lacks[directory.item] = "an interrupted restore has not put it in place"
+                return None
+        return state["kind"]
+
+
+def _running(apps: Iterable[App | None]) -> set[str]:
+    return {app["id"] for app in apps if app and without_ended(app.get("tasks"))}

@@ -1,0 +1,256 @@
+"""Carry out a plan for MySQL: load the tables aside, lock the present ones, switch them, and create all else."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+
+from runbook.errors import RunbookError
+from runbook.operations.backup.database.holding import HeldTables
+from runbook.operations.backup.database.plan import DatabasePlan
+from runbook.operations.backup.database.saved import SavedDatabase
+from runbook.operations.backup.database.staging import Staging
+from runbook.operations.backup.database.switch import TableSwitch
+from runbook.services.mysql.accounts import grant, grants_on, read_accounts
+from runbook.services.mysql.catalog import list_items
+from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
+from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
+from runbook.services.mysql.leftovers import drop_staging, mark_unfinished, staged
+from runbook.services.mysql.locks import VANISHED, lock_tables
+from runbook.services.mysql.rows import LARGEST_PACKET
+
+
+class DatabaseRestore:
+    """One restore, as a context manager: `stage`, then `finish` within `holding`. Methods raise what `SqlConsole` does.
+
+    After a failure or a kill, the next plan finds what is left to do.
+    """
+
+    def __init__(self, find: Callable[[], ContainedServer], saved: SavedDatabase) -> None:
+        self._find = find
+        self._saved = saved
+        self._console = SqlConsole(find, changes=True, whole_requests=True)
+        self._staging = Staging(find, saved)
+        self.plan = DatabasePlan()  # without what is left as it is
+        self._failures: dict[SqlItem, str] = {}
+        self._ungranted: set[SqlItem] = set()  # accounts that were created, and lack a grant
+        self._has_begun = False
+        self.placed: set[SqlItem] = set()
+
+    def __enter__(self) -> DatabaseRestore:
+        with self._console as console:
+            drop_staging(console)
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        with self._console as console:
+            if not self._has_begun:
+                with suppress(RunbookError):  # the first error is the cause, and the next restore tidies up too
+                    drop_staging(console)
+
+    def stage(self, plan: DatabasePlan) -> None:
+        """Load the tables of a plan aside. A database with a table that fails is left out as a whole.
+
+        One that has no table yet gets the others, because nothing is lost by that. It stays marked.
+        """
+        longest = max(map(self._saved.longest, plan.loaded), default=0)
+        # A row is longer as SQL. Statements of mariadb-dump have 1 MB before their longest line.
+        with self._lifted("max_allowed_packet", min(longest + (2 << 20), LARGEST_PACKET)):
+            self._console.close()  # only one script at a time changes a host
+            self._failures = self._staging.prepare(plan)
+        self._console.close()
+        in_use = _with_tables(plan)
+        causes = {item.database: item for item in sorted(self._failures, reverse=True) if item.database in in_use}
+        for item in plan.touched - self._failures.keys():
+            if cause := causes.get(item.database):
+                self._failures[item] = f"it is left as it is, like all of its database, because of {cause}"
+        self.plan = plan.without(self._failures.keys(), causes.keys())
+
+    @contextmanager
+    def holding(self) -> Iterator[HeldTables]:
+        """Keep all clients away from the tables until `finish` has switched them. Raises SqlFailed if it cannot."""
+        with self._console as console, SqlConsole(self._find, whole_requests=True) as side:
+            if self.plan.switches:
+                self._lock()
+                console.is_pinned = True
+            try:
+                yield HeldTables(console, side, self.plan)
+            finally:
+                console.is_pinned = False
+
+    def _lock(self) -> None:
+        """Lock the tables. That opens those to which a trigger or a cascade leads, so a corrupt one must go first."""
+        plan, console = self.plan, self._console
+        try:
+            lock_tables(console, [*plan.held, *map(staged, plan.loaded)])
+        except SqlFailed as error:
+            corrupt = [item for item in plan.unreadable_by(error.reason) if item in plan.listed]
+            if not corrupt or error.number in (*LOCKED, *VANISHED):
+                raise
+            marked = plan.marked.union(corrupt)
+            mark_unfinished(console, marked)
+            console.rows("".join(item.drop for item in corrupt))
+            listed = {item: digest for item, digest in plan.listed.items() if plan.current[item].owner not in corrupt}
+            self.plan = replace(plan, marked=marked, listed=listed)
+            self._lock()
+
+    def finish(self, held: HeldTables) -> dict[SqlItem, str]:
+        """Switch the tables and create all else. Return the reason for each item that failed."""
+        plan, console = self.plan, self._console
+        left_out = self._failures.keys() - plan.touched
+        switch = TableSwitch(console, plan)
+        switch.prepare(held.side)
+        pending = {state.owner for state in plan.created.values() if state.item.kind != "database"}
+        pending |= {item for item in plan.dropped if item.kind == "table"}
+        in_use = _with_tables(plan)
+        lacking = {item for item in left_out if item.kind == "table" and item.database not in in_use}
+        pending |= {SqlItem("account", "", name) for name in plan.accounts}
+        mark_unfinished(held.side, plan.marked | pending | lacking)
+        self._has_begun = True
+        if plan.switches:
+            self._switch(switch)
+        [[is_logged]] = console.rows("SELECT @@log_bin + 0;")  # a binary log makes the server refuse most functions
+        needs_trust = is_logged == "1" and any(item.kind == "function" for item in plan.created)
+        with self._lifted("log_bin_trust_function_creators", int(needs_trust)):
+            self._create_accounts()
+            self._create_programs(switch.triggers)
+            self._finish_accounts()
+        if not switch.unplaced:
+            drop_staging(console)
+        incomplete = _databases(left_out)
+        still_half = {item for item in plan.marked if item.database in incomplete}
+        mark_unfinished(console, plan.unfinished | switch.unplaced | lacking | still_half | self._ungranted)
+        return self._failures
+
+    def _switch(self, switch: TableSwitch) -> None:
+        plan, console = self.plan, self._console
+        try:
+            switch.run()
+        except SqlFailed:
+            was_first_step = console.is_pinned
+            console.is_pinned = False
+            if was_first_step and plan.held <= list_items(console).keys():
+                mark_unfinished(console, plan.marked)
+                self._has_begun = False
+            raise
+        self._failures |= switch.failures
+        self.placed = switch.placed
+
+    def _note(self, item: SqlItem, reason: str) -> None:
+        if reason:
+            self._failures[item] = reason
+
+    @contextmanager
+    def _lifted(self, name: str, needed: int) -> Iterator[None]:
+        """Raise a global variable to `needed` for a while, unless it is that high."""
+        [[usual]] = self._console.rows(f"SELECT @@GLOBAL.{name} + 0;")
+        if int(usual) >= needed:
+            yield
+            return
+        reset = f"SET GLOBAL {name} = {usual};"
+        try:
+            self._console.rows(f"SET GLOBAL {name} = {needed};")
+            yield
+        except BaseException:
+            with suppress(RunbookError):  # the first error is the cause; a restart of the server resets it too
+                self._console.rows(reset)
+            raise
+        self._console.rows(reset)
+
+    def _create_accounts(self) -> None:
+        """Views need their definers, with the grants on what exists so far."""
+        if not (self.plan.accounts or self.plan.grants):
+            return
+        existing, _ = read_accounts(self._console)
+        missing = [SqlItem("account", "", name) for name in self.plan.accounts if name not in existing]
+        self._in_any_order(missing, lambda item: self._console.attempt(f"{self.plan.accounts[item.name][0]};"))
+        self._grant()
+
+    def _grant(self) -> dict[SqlItem, str]:
+        # Up to 5.7, a grant would create an account that is missing, without a password.
+        accounts = {SqlItem("account", "", name): lines[1:] for name, lines in self.plan.accounts.items()}
+        for name, privileges in self.plan.grants.items():
+            accounts[SqlItem("account", "", name)] = [privilege.statement(name) for privilege in privileges]
+        failed = self._failures.keys() - self.placed
+        return {item: grant(self._console, lines, failed) for item, lines in accounts.items() if item not in failed}
+
+    def _create_programs(self, done: Collection[SqlItem]) -> None:
+        """Create and drop all but the tables with rows, and the triggers that are `done`."""
+        plan, console = self.plan, self._console
+        unchanged = self._failures.keys() - self.placed
+        for item in plan.dropped:
+            is_gone = item.kind == "table" or item in done or (item.kind == "view" and plan.switches)
+            if not is_gone and plan.current[item].owner not in unchanged:
+                self._note(item, console.attempt(item.drop))
+        states = [state for state in creation_order(plan.created.values()) if not state.has_rows]
+        states = [state for state in states if state.item not in done]
+        for state in states:
+            if state.item.kind == "database" and state.item in plan.current:
+                self._note(state.item, console.attempt(f"ALTER{state.statement.removeprefix('CREATE')};"))
+            elif state.table and state.owner in unchanged:
+                self._note(state.item, f"it is left as it is, like {state.owner}")
+        programs = [state.item for state in states if state.item.kind != "database" and state.owner not in unchanged]
+        routines = [item for item in programs if item.kind in ("function", "procedure")]
+        existing = read_accounts(console)[0] if routines else {}
+        saved = {name: lines for name, lines in self._saved.accounts.items() if name in existing}
+
+        def create(item: SqlItem) -> str:
+            reason = self._replace(item)
+            had_grants = item in plan.current and item not in plan.marked
+            refused = grant(console, grants_on(item, existing if had_grants else saved))
+            return reason or refused
+
+        for item in programs:
+            self._note(item, create(item))
+        if views := [item for item in programs if item.kind == "view" and item in self._failures]:
+            self._grant()
+            self._in_any_order(views, create)
+
+    def _finish_accounts(self) -> None:
+        """Give the remaining grants. An account that lacks one stays marked, so that the next restore continues."""
+        for item, reason in self._grant().items():
+            if item.name in self.plan.grants:  # the next comparison finds what it still lacks
+                self._note(item, reason)
+            elif reason:
+                self._ungranted.add(item)
+                self._note(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
+
+    def _replace(self, item: SqlItem) -> str:
+        """Create an item without rows. If that fails, put back the present one, and return the reason."""
+        console, database = self._console, identifier(item.database)
+        console.announce(f"create {item}")
+        try:
+            [[collation]] = console.rows(f"USE {database};\nSELECT @@collation_database;")
+        except SqlFailed as error:
+            return error.reason
+        reason = self._execute(self.plan.created[item], collation)
+        present = self.plan.current.get(item)
+        if reason and present and present.statement and not present.has_rows and not self._execute(present, collation):
+            return f"it cannot be created, and the present one is kept: {reason}"
+        return reason and f"it cannot be created: {reason}"
+
+    def _execute(self, state: ItemState, collation: str) -> str:
+        reason = self._console.attempt(state.script(collation))
+        if reason and state.collation not in ("", collation):
+            self._console.rows(f"ALTER DATABASE {identifier(state.item.database)} COLLATE {collation};")
+        return reason
+
+    def _in_any_order(self, items: Collection[SqlItem], create: Callable[[SqlItem], str]) -> None:
+        """Create items that may need each other: try again while any succeeds."""
+        for item in items:
+            self._failures.pop(item, None)
+            self._note(item, create(item))
+        failed = [item for item in items if item in self._failures]
+        if 0 < len(failed) < len(items):
+            self._in_any_order(failed, create)
+
+
+def _with_tables(plan: DatabasePlan) -> set[str]:
+    """Return the databases that had a table with rows before the restore."""
+    return {item.database for item, state in plan.current.items() if state.has_rows}
+
+
+def _databases(items: Collection[SqlItem]) -> set[str]:
+    return {item.database for item in items}

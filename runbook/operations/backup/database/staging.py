@@ -1,0 +1,102 @@
+"""Load saved tables aside, and find all that would keep them from taking their place, before any is replaced."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import chain
+
+from runbook.operations.backup.database.plan import DatabasePlan, row_difference
+from runbook.operations.backup.database.saved import SavedDatabase
+from runbook.services.mysql.catalog import ReferringKey
+from runbook.services.mysql.console import SqlConsole, SqlFailed
+from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.items import SEQUENCE, ItemState, SqlItem, creation_order, encoded, identifier
+from runbook.services.mysql.leftovers import staged
+from runbook.services.mysql.rows import row_sum
+
+
+class Staging:
+    """The tables of one restore that are aside. They have no foreign keys and no triggers yet."""
+
+    def __init__(self, find: Callable[[], ContainedServer], saved: SavedDatabase) -> None:
+        self._find = find
+        self._saved = saved
+        self._loads: dict[SqlItem, str] = {}  # why each load failed; empty if it did not
+
+    def prepare(self, plan: DatabasePlan) -> dict[SqlItem, str]:
+        """Load the tables of a plan that are not aside yet. Return the reason for each item that cannot be restored."""
+        with SqlConsole(self._find, changes=True, whole_requests=True) as console:
+            reasons = _create_missing_containers(console, plan)
+            console.close()  # only one script at a time changes a host
+            with SqlConsole(self._find, changes=True) as loader:
+                for item, state in plan.loaded.items():
+                    if item not in self._loads:
+                        self._loads[item] = self._load(loader, state)
+            for item in plan.loaded:
+                reasons[item] = self._loads[item] or _misfit(console, plan, item)
+            reasons |= _try_tables_without_rows(console, plan)
+        return {item: reason for item, reason in reasons.items() if reason}
+
+    def _load(self, loader: SqlConsole, state: ItemState) -> str:
+        """Load a table aside, and return what is wrong with it; empty if it is as saved."""
+        aside = staged(state.item)
+        database = identifier(aside.database)
+        head = f"CREATE DATABASE IF NOT EXISTS {database};\nUSE {database};\n{aside.drop}"
+        head += f"{state.without_foreign_keys};\n"
+        assert state.total is not None
+        try:
+            loader.announce(f"load {state.item}")
+            list(loader.output(chain([encoded(head)], self._saved.rows(state.item))))
+            loader.announce(f"check {state.item}")
+            reason = row_difference(state.total, row_sum(loader, aside, state.columns), values=self._saved.is_exact)
+        except SqlFailed as error:
+            reason = error.reason
+        if not reason:
+            return ""
+        loader.attempt(aside.drop)
+        return f"it does not load as it was saved, and is left as it is: {reason}"
+
+
+def _create_missing_containers(console: SqlConsole, plan: DatabasePlan) -> dict[SqlItem, str]:
+    """Create the databases and sequences that are missing: the default of a column may name a sequence."""
+    reasons = {}
+    for state in creation_order(plan.created.values()):
+        if state.item in plan.current:
+            continue
+        if state.item.kind == "database":
+            reasons[state.item] = console.attempt(f"{state.statement};")
+        elif state.engine == SEQUENCE:
+            reasons[state.item] = console.attempt(state.script(""))
+    return reasons
+
+
+def _try_tables_without_rows(console: SqlConsole, plan: DatabasePlan) -> dict[SqlItem, str]:
+    """Create aside those that replace a table with rows: the server may lack their engine."""
+    reasons = {}
+    for item, state in plan.created.items():
+        if not state.has_rows and plan.current.get(item, state).has_rows:
+            aside = replace(state, item=staged(item))
+            script = f"CREATE DATABASE IF NOT EXISTS {identifier(aside.item.database)};\n{aside.script('')}"
+            if reason := console.attempt(script):
+                reasons[item] = f"it cannot be created, and the present one is kept: {reason}"
+    return reasons
+
+
+def _misfit(console: SqlConsole, plan: DatabasePlan, table: SqlItem) -> str:
+    """Return why a table that stays is in the way. A server refuses a table that does not fit the keys to it."""
+    for key in plan.keys.get(table, ()):
+        if key.child not in plan.touched and not _fits(console, table, key):
+            return f"it is left as it is, because a foreign key of {key.child} would not fit: restore both together"
+    return ""
+
+
+def _fits(console: SqlConsole, table: SqlItem, key: ReferringKey) -> bool:
+    """Try a foreign key of another table on an empty copy of that table."""
+    copy = staged(table)._replace(name="runbook_child")
+    if console.attempt(f"CREATE TABLE {copy.sql} LIKE {key.child.sql};"):
+        return True  # an unreadable child must not keep its parent from being restored
+    clause = f"FOREIGN KEY ({key.columns}) REFERENCES {staged(table).sql} ({key.referenced})"
+    reason = console.attempt(f"ALTER TABLE {copy.sql} ADD {clause};")
+    console.rows(copy.drop)
+    return not reason

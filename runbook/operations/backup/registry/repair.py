@@ -1,0 +1,109 @@
+"""Write images of a backup to a registry: damaged files first, then blobs and manifests, and each tag last."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from itertools import groupby
+
+from runbook.errors import ServiceError, StepFailed, UnexpectedAnswer
+from runbook.events import reported
+from runbook.operations.backup.registry.drift import ImageDrift, RegistryComparison
+from runbook.operations.backup.registry.entries import SavedRegistry, progress
+from runbook.services.registry.client import Registry
+from runbook.services.registry.directory import StorageDirectory
+from runbook.services.registry.inventory import own_failure
+from runbook.services.registry.manifests import stored_blobs
+from runbook.services.registry.names import ImageName
+
+_HINT = "check the registry's log and disk, restart its container, and restore again"
+
+
+class RegistryRepair:
+    """One restore of images. `failures` has the reason for each image that failed alone.
+
+    The methods raise ServiceError if the whole registry fails, HostUnreachable and BackupError.
+    """
+
+    def __init__(
+        self, registry: Registry, directory: StorageDirectory, saved: SavedRegistry, state: RegistryComparison
+    ) -> None:
+        self._registry, self._directory, self._saved = registry, directory, saved
+        self._has_files = not state.files.unavailable
+        self._damaged, self._copied = set(state.damaged), dict(state.intact)
+        self._writing = threading.Lock()
+        self.failures: dict[ImageName, str] = {}
+
+    def replace_files(self, images: Sequence[ImageDrift]) -> None:
+        """Replace the damaged files of these images on the host."""
+        self._for_each("repair blobs", images, self._replace_files)
+
+    def push(self, images: Sequence[ImageDrift]) -> None:
+        """Push the images. If their files cannot be compared afterwards, download their blobs instead."""
+        self._for_each("restore images", images, self._push)
+        if self._directory.read(self._registry).unavailable:
+            self._for_each("read images back", images, partial(self._download, set()))
+
+    def _for_each(self, step: str, images: Sequence[ImageDrift], action: Callable[[ImageDrift], None]) -> None:
+        """Act on the images that have not failed; on those of one repository in turn, as they write the same links."""
+        pending = sorted((image for image in images if image.name not in self.failures), key=lambda image: image.name)
+        report = progress(step, len(pending))
+
+        def in_turn(members: Iterable[ImageDrift]) -> None:
+            for image in members:
+                try:
+                    action(image)
+                except ServiceError as error:
+                    self.failures[image.name] = f"{own_failure(self._registry, error)}; {_hint(image)}"
+                except StepFailed as error:
+                    self.failures[image.name] = f"{error.message}; {error.hint or _HINT}"
+                report()
+
+        repositories = groupby(pending, key=lambda image: image.name.repository)
+        self._registry.map(in_turn, [list(members) for _, members in repositories])
+
+    def _replace_files(self, image: ImageDrift) -> None:
+        with self._writing:
+            for digest in sorted(self._damaged & stored_blobs(image.manifests)):
+                with self._saved.blob(image.name.repository, digest) as chunks:
+                    self._directory.write(digest, chunks)
+                self._damaged.remove(digest)
+            for manifest in image.manifests:
+                if manifest.digest in self._damaged:
+                    self._directory.write(manifest.digest, [manifest.content])
+                    self._damaged.remove(manifest.digest)
+
+    def _push(self, image: ImageDrift) -> None:
+        registry, name = self._registry, image.name
+        registry.copy(self._saved, image.manifests[0], image.digest, self._copied)  # the long part; it touches no tag
+        for manifest in image.manifests:
+            # A registry accepts a manifest that is in its cache without writing the file.
+            if self._has_files and registry.find_digest(name.repository, manifest.digest) is None:
+                with self._writing:
+                    self._directory.write(manifest.digest, [manifest.content])
+            registry.manifest(name.repository, manifest.digest)
+        if self._current(image) not in (None, image.current, image.digest):
+            raise StepFailed(f"{name} was pushed during the restore, and is kept", "run this again")
+        registry.copy(self._saved, image.manifests[0], name.reference, self._copied)
+
+    def _current(self, image: ImageDrift) -> str | None:
+        try:
+            return self._registry.find_digest(*image.name)
+        except UnexpectedAnswer:
+            if not image.fails:
+                raise
+            return None
+
+    def _download(self, verified: set[str], image: ImageDrift) -> None:
+        for digest in sorted(stored_blobs(image.manifests) - verified):
+            with self._registry.blob(image.name.repository, digest) as pieces:
+                deque(reported(pieces, f"read {digest[:19]}"), maxlen=0)
+            verified.add(digest)
+
+
+def _hint(image: ImageDrift) -> str:
+    if image.manifests[0].is_schema1:
+        return f"it has schema 1, which registry 2.8 accepts only with compatibility.schema1.enabled; else {_HINT}"
+    return _HINT

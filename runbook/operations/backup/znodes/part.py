@@ -1,0 +1,323 @@
+"""Marathon's state in ZooKeeper. It is restored only on request: when the state is lost, or to undo an upgrade.
+
+- A leader caches the state, so all instances must be stopped while it is written (`EntityStoreCache.scala`).
+- Marathon kills each task of its framework that the state does not list (`TaskStatusUpdateProcessorImpl.scala`).
+- Under another framework id, the running tasks are orphaned and all start a second time (`MarathonScheduler.scala`).
+- A new leader resumes the stored deployments, so none may run during a backup (`MarathonSchedulerActor.scala`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import pandas as pd
+from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
+
+from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
+from runbook.facts import Found, Unknown
+from runbook.facts.files import FileText
+from runbook.facts.units import Unit
+from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.znodes.scratch_zookeeper import scratch_zookeeper
+from runbook.operations.backup.znodes.summary import StateSummary, StoredTasks
+from runbook.operations.backup.znodes.tree import (
+    HiddenAcl,
+    SavedZnode,
+    TreeChanged,
+    ZnodeTree,
+    parsed,
+    require_writable,
+)
+from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
+from runbook.remote.diff import before_after
+from runbook.remote.gates.request import GateRequest
+from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence, listening
+from runbook.services.common.host_data import host_data
+from runbook.services.common.precautions import KEEP_QUORUM
+from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.restore_guard import (
+    DROP_IN,
+    UNFINISHED,
+    AllowStartAfterRestore,
+    BlockStartForRestore,
+    state_is_whole,
+)
+from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import State
+from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.tables import TERMINAL, listed_tasks
+from runbook.site import HostParameters
+from runbook.store import Backup, BackupWriter
+from runbook.wording import first, plural, size
+
+RESTORE_ZNODES = "restore-znodes"
+"""The gate before Marathon's state in ZooKeeper is replaced."""
+ENTRY = "znodes/znodes.jsonl"
+ITEM = "znodes"
+ELECTIONS = ("leader", "leader-curator")
+"""The znodes in which the instances elect a leader, up to Marathon 1.1 and later. They are not part of the state."""
+ATTEMPTS = 5
+DEPLOYMENTS = 60.0
+"""Seconds for which a backup waits until no deployment runs."""
+
+_MALFORMED = (BadArgumentsError, InvalidACLError, NodeExistsError, NoNodeError)
+"""The answers with which an empty server refuses what was saved. Other errors do not refute a backup."""
+
+
+class MarathonZnodes(RestorablePart):
+    """The znodes below `marathon.zk_path`, with their data and ACLs."""
+
+    name = "znodes"
+    on_request = True
+
+    def applies(self) -> bool:
+        return bool(self.site.having("marathon"))
+
+    @contextmanager
+    def _tree(self) -> Iterator[ZnodeTree]:
+        with session_of(self.site) as zookeeper:
+            yield ZnodeTree(zookeeper, self.site.marathon.zk_path, ELECTIONS)
+
+    def preview(self) -> str:
+        with self._tree() as tree:
+            if not tree.zookeeper.exists(tree.root):
+                return f"{tree.root} does not exist"
+            return f"the znodes below {tree.root}"
+
+    def save(self, writer: BackupWriter) -> dict[str, Any]:
+        def steady(znodes: Iterable[SavedZnode]) -> Iterator[SavedZnode]:
+            yield from znodes
+            if not (outcome := self._no_deployment()).holds:
+                raise TreeChanged(outcome.text)
+
+        for _ in range(ATTEMPTS):
+            if not (outcome := wait_for("no deployment runs", self._no_deployment, DEPLOYMENTS)).holds:
+                raise BackupError(outcome.text, outcome.hint)
+            summary = StateSummary()
+            try:
+                with self._tree() as tree:
+                    writer.add(ENTRY, summary.lines(steady(tree.read())))
+            except TreeChanged as error:
+                reason = error.message
+            else:
+                if not summary.count:
+                    writer.uncovered.append(f"Marathon's state: ZooKeeper has no {self.site.marathon.zk_path}")
+                saved = {"text": str(summary), "znodes": summary.count, "framework": summary.framework, "holds": [ITEM]}
+                if not summary.has_workload:
+                    saved["empty"] = [ITEM]
+                if summary.is_unfinished:  # no error: the restore that finishes it first saves what it overwrites
+                    writer.uncovered.append("Marathon's state: a restore of its znodes has not finished")
+                    saved |= {"text": f"{summary}; half of a state, which cannot be restored", "unfinished": True}
+                return saved
+        hint = "suspend apps whose tasks keep failing, or stop all instances of Marathon, and back up again"
+        raise BackupError(f"no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
+
+    def _no_deployment(self) -> CheckOutcome:
+        port = self.site.marathon.api_port
+        if all(listening(host.address, port) is Presence.ABSENT for host in self.site.having("marathon")):
+            return CheckOutcome(True, "Marathon is stopped")
+        with Marathon.of(self.site) as marathon:
+            deployments = marathon.deployments()
+        # That of a pod or a group names no app.
+        names = sorted({name for item in deployments for name in item["affectedApps"] or [item["id"]]})
+        hint = "wait until it ends or cancel it; or back up --without znodes"
+        return CheckOutcome(not names, f"Marathon is deploying {first(names, 5) or 'nothing'}", hint=hint)
+
+    def prove(self, backup: Backup) -> CheckOutcome:
+        """Try the host of one member after the other, until one can run the scratch server."""
+        failures = []
+        for host in self.site.having("zookeeper"):
+            try:
+                return self._prove_on(host, backup)
+            except (HostUnreachable, ServiceError, StepFailed) as error:
+                failures.append(error)
+        hint = next((error.hint for error in failures if error.hint), "start a member of ZooKeeper, and prove it again")
+        raise StepFailed("; ".join(error.message for error in failures) or "the site has no ZooKeeper", hint)
+
+    def _prove_on(self, host: HostParameters, backup: Backup) -> CheckOutcome:
+        with scratch_zookeeper(self.hosts, host) as zookeeper:
+            tree = ZnodeTree(zookeeper, "/proof")
+            try:
+                tree.write(parsed(backup.chunks(ENTRY)))
+            except _MALFORMED as error:
+                text = f"a scratch ZooKeeper on {host.name} refuses the znodes: {type(error).__name__}"
+                return CheckOutcome(False, text, hint="make a new backup", final=True)
+            loaded = StateSummary.of(tree.read())
+        equal = loaded.sha256 == backup.entry(ENTRY).sha256
+        text = f"{loaded}: loaded into a scratch ZooKeeper on {host.name}, and read back {'un' if equal else ''}changed"
+        return CheckOutcome(equal, text, hint="make a new backup", final=True)
+
+    def compare(self, backup: Backup) -> Sequence[Difference]:
+        return self._differences(backup, self._current())
+
+    def _current(self) -> StateSummary | None:
+        """Return the state in ZooKeeper; None if ACLs keep this machine from reading all of it."""
+        with self._tree() as tree:
+            try:
+                return StateSummary.of(tree.read())
+            except (HiddenAcl, NoAuthError):
+                return None
+            except TreeChanged as error:
+                raise BackupError(error.message, "stop all instances of Marathon first") from error
+
+    def _differences(self, backup: Backup, current: StateSummary | None) -> tuple[Difference, ...]:
+        if _is_restored(backup, current):
+            return tuple(self._blocks())
+        summary = f"replace {current or 'znodes that cannot be read'} by {backup.manifest.parts[self.name]['text']}"
+        if current is None:
+            return (Difference("zookeeper", ITEM, summary, unreadable=True),)
+        # With the digests, a state that changes after it was saved is saved again.
+        diff = before_after({"SHA-256": (current.sha256, backup.entry(ENTRY).sha256)})
+        return (Difference("zookeeper", ITEM, summary, diff, overwrites=current.count > 0),)
+
+    def _blocks(self) -> Iterator[Difference]:
+        """Yield the hosts on which an interrupted restore may still block Marathon."""
+        for name, drop_in in self.hosts.having("marathon").ask(FileText(DROP_IN)).items():
+            block = partial(Difference, name, "start of marathon", overwrites=False)
+            if isinstance(drop_in, Unknown):
+                yield block("may be blocked", obstacle=f"{drop_in.cause}; restore again when the host is back")
+            elif isinstance(drop_in, Found):
+                yield block("lift the block of an interrupted restore", waits=True)  # its step records the change
+
+    def half_restored(self, backup: Backup) -> Sequence[str]:
+        return () if state_is_whole(self.site).holds else (ITEM,)
+
+    def plan(self, backup: Backup) -> RestorePlan:
+        current = self._current()
+        differences = self._differences(backup, current)
+        if _is_restored(backup, current):
+            return RestorePlan(differences)
+        saved = StateSummary.of(parsed(backup.chunks(ENTRY)))
+        if not saved.count:
+            message = f"backup {backup.id} has no znode, so its restore would only delete Marathon's state"
+            raise BackupError(message, "name a backup from before the state was lost with --backup")
+        if saved.is_unfinished:
+            message = f"backup {backup.id} has half of Marathon's state: it was made before a restore had finished"
+            raise BackupError(message, "name an earlier backup with --backup")
+        require_writable(parsed(backup.chunks(ENTRY)), digests_of(self.site))
+        with masters_of(self.site) as masters:
+            state = masters.state()
+        _require_framework(state, saved.framework, current.framework if current else None)
+        names = host_names(self.site, state)
+        hosts = {slave["id"]: names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
+        listed = StoredTasks(parsed(backup.chunks(ENTRY)))
+        killed = sorted(
+            (task["id"], hosts.get(task["slave_id"], task["slave_id"]), ", ".join(host_data(task)))
+            for task in _live_tasks(state, {saved.framework})
+            if task["id"] not in listed
+        )
+        question = (
+            f"replace Marathon's state in {self.site.marathon.zk_path}. When Marathon starts, all apps are as in the "
+            f"backup, and it kills {plural(len(killed), 'task')} that the backup does not list"
+        )
+        # A new leader lists a slave and its tasks only when that slave has registered again.
+        if unlisted := [host.name for host in self.site.having("mesos_slave") if host.name not in hosts.values()]:
+            question += f", and any such task on {', '.join(unlisted)}, whose tasks the leading master does not know"
+        request = GateRequest(RESTORE_ZNODES, question, pd.DataFrame(killed, columns=["task", "host", "data"]))
+        note = "the start of Marathon is blocked until this restore has succeeded; then start it with chapter 4"
+        return RestorePlan(differences, (request,), (note,))
+
+    def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
+        if not _replaces_state(plan):
+            return ()
+        return [self._stopped(), Precondition("ZooKeeper accepts the znodes", partial(self._is_accepted, backup))]
+
+    def _is_accepted(self, backup: Backup) -> CheckOutcome:
+        with self._tree() as tree:
+            if path := tree.locked(digests_of(self.site)):
+                hint = (
+                    "set marathon.zk_digest; or open the ACL as the owner of the znodes. Do not delete them: they hold "
+                    "all apps, and no copy of them is saved yet"
+                )
+                return CheckOutcome(False, f"the ACL of {path} denies this machine changes", hint=hint, final=True)
+            if length := tree.refused_size(parsed(backup.chunks(ENTRY))):
+                hint = f"set -Djute.maxbuffer well above {length} in java.env on all members; restart {KEEP_QUORUM}"
+                return CheckOutcome(False, f"a saved znode of {size(length)} is too large", hint=hint, final=True)
+        return CheckOutcome(True, "no ACL and no size is in the way")
+
+    def _stopped(self) -> Precondition:
+        # The session of an instance that was killed lasts up to 40 s.
+        return Precondition("all instances of Marathon are stopped", self._is_stopped, 45.0)
+
+    def _is_stopped(self) -> CheckOutcome:
+        units = self.hosts.having("marathon").ask(Unit("marathon"))
+        for name, unit in units.items():
+            if isinstance(unit, Unknown):
+                hint = "check `systemctl status marathon` there, then restore again"
+                if unit.unreachable:
+                    hint = "bring the host back; if it is lost for good, remove its role marathon in the parameters"
+                return CheckOutcome(False, f"the state on {name} is unknown: {unit.cause}", hint=hint, final=True)
+        hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
+        if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:
+            return CheckOutcome(False, f"marathon is not stopped on {', '.join(running)}", hint=hint, final=True)
+        with self._tree() as tree:
+            members = [
+                data for name in ELECTIONS for data in read_children(tree.zookeeper, f"{tree.root}/{name}").values()
+            ]
+        if members:
+            names = ", ".join(sorted(member.decode(errors="replace") for member in members))
+            return CheckOutcome(False, f"still in the election: {names}", hint="stop these instances")
+        return CheckOutcome(True, f"stopped on {', '.join(units)}, and no instance is in the election")
+
+    def restore(self, backup: Backup, plan: RestorePlan) -> None:
+        hosts = self.hosts.having("marathon")
+        if _replaces_state(plan):
+            self._block(hosts)
+            with self._tree() as tree:
+                tree.overwrite(parsed(backup.chunks(ENTRY)), UNFINISHED)
+            if not _is_restored(backup, self._current()):
+                message = "the znodes differ from the backup after they were written; Marathon stays blocked"
+                raise StepFailed(message, "find out what else changes them, and restore again")
+        else:
+            hosts = hosts.only(*(difference.host for difference in plan.feasible))
+        _allow(hosts)
+
+    def _block(self, hosts: Hosts) -> None:
+        """Keep all instances from starting. If that fails while the state is whole, take it back."""
+        try:
+            hosts.apply([BlockStartForRestore()], name="block the start of Marathon")
+            require([self._stopped()])  # one may have started just before
+        except (ApplyFailed, CheckFailed):
+            if state_is_whole(self.site).holds:
+                _allow(hosts)
+            raise
+
+
+def _allow(hosts: Hosts) -> None:
+    hosts.apply([AllowStartAfterRestore()], name="allow the start of Marathon")
+
+
+def _is_restored(backup: Backup, current: StateSummary | None) -> bool:
+    return current is not None and not current.is_unfinished and current.sha256 == backup.entry(ENTRY).sha256
+
+
+def _replaces_state(plan: RestorePlan) -> bool:
+    return any(difference.subject == ITEM for difference in plan.differences)
+
+
+def _live_tasks(state: State, frameworks: set[str | None]) -> list[Any]:
+    tasks = (task for _, task in listed_tasks(state))
+    return [task for task in tasks if task["framework_id"] in frameworks and task["state"] not in TERMINAL]
+
+
+def _require_framework(state: State, saved: str | None, current: str | None) -> None:
+    """Raise StepFailed if Marathon cannot return under the saved framework id, or would leave tasks behind."""
+    hint = "restore the apps instead, through Marathon's API: runbook restore SITE --from DIR --only apps"
+    if saved in {framework["id"] for framework in state.get("completed_frameworks", ())}:
+        raise StepFailed(f"Mesos has removed the framework {saved} of the backup, and refuses its id", hint)
+    named = {framework["id"] for framework in state["frameworks"] if framework.get("name") == "marathon"}
+    # After a failover the leader has no name for a framework that is stopped, so it may be Marathon.
+    unnamed = set(state.get("unregistered_frameworks", ()))
+    unnamed |= {framework["id"] for framework in state["frameworks"] if not framework.get("name")}
+    if tasks := _live_tasks(state, {current, *named, *unnamed} - {saved}):
+        frameworks = ", ".join(sorted({task["framework_id"] for task in tasks}))
+        raise StepFailed(
+            f"the backup has the framework id {saved or 'none'}, but {plural(len(tasks), 'task')} of {frameworks} "
+            "would keep running, and would start a second time",
+            hint,
+        )

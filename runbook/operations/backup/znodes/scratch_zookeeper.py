@@ -1,0 +1,104 @@
+"""A temporary ZooKeeper beside a member, from that member's own Java, classes and limit on the size of znodes.
+
+It is a standalone server that listens on the loopback address of its host, at a random port. No other host can connect
+to it, and no daemon is configured for it. This machine reaches it through SSH.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+
+from kazoo.exceptions import KazooException
+from kazoo.handlers.threading import KazooTimeoutError
+
+from runbook.concurrency import poll
+from runbook.errors import ServiceError, StepFailed
+from runbook.remote.hosts import Hosts
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.routed_kazoo import KazooClient
+from runbook.remote.ssh.streams import serving
+from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT, LOG, digests_of
+from runbook.services.zookeeper import process
+from runbook.site import HostParameters, Site
+
+PORTS = range(20_000, 30_000)
+"""Below the ports that Mesos offers by default, and those that Linux assigns."""
+SESSION = 30.0
+START = 120.0
+
+# It runs as the member's user, who chose the program and the classes. `exec` keeps the process id, so that the trap
+# ends the server and not only runuser.
+_SERVER = r"""
+member=$(member_processes | head -n 1)
+[ -n "$member" ] || {{ echo "its member of ZooKeeper does not run" >&2; exit 1; }}
+listens() {{ ss -ltn | grep -q ':{port} '; }}
+! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}
+owner=$(stat -c %U "/proc/$member"); program=$(readlink "/proc/$member/exe")
+classes=$(tr '\0' '\n' < "/proc/$member/cmdline" | sed -n -e '/^-cp$/{{n;p;}}' -e '/^-classpath$/{{n;p;}}')
+limit=$(tr '\0' '\n' < "/proc/$member/cmdline" | grep '^-Djute[.]maxbuffer=' | tail -n 1)
+scratch=$(mktemp -d "${{TMPDIR:-/var/tmp}}/runbook-proof.XXXXXX") || exit 1
+end() {{ as_user "$owner" sh -c 'kill -9 "$(cat "$1/pid")"' sh "$scratch" 2>/dev/null; wait; rm -rf "$scratch"; }}
+trap end EXIT
+trap 'exit 1' HUP INT PIPE TERM
+printf '%s\n' "dataDir=$scratch" clientPort={port} clientPortAddress=127.0.0.1 tickTime=2000 > "$scratch/scratch.cfg"
+chown "$owner" "$scratch"
+as_user "$owner" sh -c 'cd "$1" && echo $$ > pid && shift && exec "$@" > output 2>&1' sh "$scratch" \
+  "${{program% (deleted)}}" -cp "$classes" -Dzookeeper.admin.enableServer=false -Dzookeeper.forceSync=no \
+  ${{limit:+"$limit"}} org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null 2>&1 &
+server=$!
+until listens; do
+  kill -0 "$server" 2>/dev/null || {{ as_user "$owner" tail -n 5 "$scratch/output" >&2; exit 1; }}
+  sleep 0.2
+done
+echo ready
+cat >/dev/null
+"""
+
+
+def server_script(site: Site, port: int) -> str:
+    """Return the sh text that runs the server until its standard input ends (`streams.serving`)."""
+    return process.functions(site) + _SERVER.format(port=port)
+
+
+@contextmanager
+def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClient]:
+    """Yield a session with an empty server on the host of a member, which is removed afterwards.
+
+    The session has the site's digests. Raises HostUnreachable, StepFailed and ServiceError.
+    """
+    port, label = random.choice(PORTS), "a scratch ZooKeeper"
+    connect = partial(routes.open_on_loopback, host, port)
+    with serving(hosts.session(host.name), server_script(hosts.site, port), label):
+        if not poll(partial(_serves, host, port), seconds=START):
+            raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
+        identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}
+        client = KazooClient(
+            f"{host.address}:{port}", connect=connect, timeout=SESSION, auth_data=identities, logger=LOG
+        )
+        try:
+            client.start(SESSION)
+            if client.get_children("/") != ["zookeeper"]:
+                raise StepFailed(f"{host.name}: the server at port {port} is not empty", "run this again")
+            yield client
+        except (KazooException, KazooTimeoutError) as error:
+            raise ServiceError(f"{host.name}: {label}: {type(error).__name__} {error}".rstrip()) from error
+        finally:
+            client.stop()
+            client.close()
+
+
+def _serves(host: HostParameters, port: int) -> bool:
+    """Return whether the server is ready. It listens earlier, and may never answer a session that comes in between.
+
+    Raises the error with which SSH refuses to forward, which kazoo would hide.
+    """
+    with closing(routes.open_on_loopback(host, port, SESSION)) as connection:
+        connection.settimeout(ANSWER_TIMEOUT)
+        try:
+            connection.sendall(b"srvr")
+            return connection.recv(1024).startswith(b"Zookeeper version")
+        except OSError:
+            return False

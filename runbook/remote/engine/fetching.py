@@ -1,0 +1,82 @@
+"""Run the scripts of facts on a host: in an execution of their own, or together with other scripts."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from itertools import takewhile
+
+from runbook.errors import HostUnreachable, RunbookError
+from runbook.facts.fact import AnyFact, Fetched, Unknown
+from runbook.facts.host import FactBatch, HostFacts
+from runbook.remote.modes import Mode
+from runbook.remote.queries import probe_pieces
+from runbook.remote.readings import readings
+from runbook.remote.ssh.session import DeadlinePassed, SshSession
+from runbook.remote.ssh.shell import Frame, quote
+
+GRACE = 10.0
+"""Seconds that an execution may take beyond the time limits of its scripts."""
+
+
+def host_facts(session: SshSession, mode: Mode) -> HostFacts:
+    """Begin a reading of a host. In mode `apply` every fact is fresh; otherwise it may have been read ahead."""
+    return HostFacts(partial(fetch, session), lambda fact: readings.fact(session, fact, mode))
+
+
+def script_of(batch: FactBatch) -> str:
+    """Return the sh text that runs the script of a batch with its arguments, under its time limit."""
+    arguments = " ".join(map(quote, batch.arguments))
+    return f"timeout -k 2 {batch.kind.seconds} sh -c {quote(batch.kind.script)} sh {arguments}\n"
+
+
+def fetch(session: SshSession, batches: Sequence[FactBatch]) -> dict[FactBatch, Fetched | Unknown]:
+    """Run the scripts of batches in one execution. Raises nothing: without a result, the answer is `Unknown`."""
+    pieces = probe_pieces({str(number): (script_of(batch), ()) for number, batch in enumerate(batches)})
+    deadline = time.monotonic() + GRACE + sum(batch.kind.seconds for batch in batches)
+    try:
+        frames = session.execute(pieces, deadline).frames
+    except HostUnreachable as error:
+        if isinstance(error, DeadlinePassed) and error.transcript.frames:
+            return _around_the_hung_one(session, batches, list(error.transcript.frames.values()))
+        return dict.fromkeys(batches, Unknown(error.message, error))
+    except RunbookError as error:
+        return dict.fromkeys(batches, Unknown(error.message))
+    return {batch: _fetched(frames[piece.key]) for batch, piece in zip(batches, pieces, strict=True)}
+
+
+def _around_the_hung_one(
+    session: SshSession, batches: Sequence[FactBatch], frames: Sequence[Frame]
+) -> dict[FactBatch, Fetched | Unknown]:
+    """Continue after a script that no signal could end, such as one that reads from a dead NFS server."""
+    ended = takewhile(lambda frame: frame.status is not None, frames[:-1])
+    results: dict[FactBatch, Fetched | Unknown] = dict(zip(batches, map(_fetched, ended), strict=False))
+    hung, *later = batches[len(results) :]
+    results[hung] = hung.hung
+    if later:
+        results |= fetch(session, later)
+    return results
+
+
+def _fetched(frame: Frame) -> Fetched:
+    assert frame.status is not None
+    return Fetched(frame.status, frame.out, frame.err)
+
+
+class PendingFacts:
+    """Facts whose scripts run in an execution of the caller. Their keys end with a dash and `suffix`."""
+
+    def __init__(self, host: HostFacts, facts: Iterable[AnyFact], suffix: object) -> None:
+        self._host = host
+        self._batches = {f"fact{number}-{suffix}": batch for number, batch in enumerate(host.lacking(facts))}
+
+    @property
+    def scripts(self) -> dict[str, str]:
+        """The scripts to run, by their keys."""
+        return {key: script_of(batch) for key, batch in self._batches.items()}
+
+    def take(self, frames: Mapping[str, Frame]) -> HostFacts:
+        """Return the reading with the answers in the frames of these scripts, all of which have ended."""
+        self._host.take({batch: _fetched(frames[key]) for key, batch in self._batches.items()})
+        return self._host

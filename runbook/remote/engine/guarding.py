@@ -1,0 +1,85 @@
+"""Give the steps of one call the guards of the cluster's daemons that they concern (`Step.unguarded_roles`)."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from runbook.errors import RunbookError
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Step
+from runbook.site import HostParameters, Role, Site
+
+
+class DaemonRules(Protocol):
+    """How one daemon is changed safely. `patience`: the seconds within which a host must be back."""
+
+    patience: float
+
+    def guarded(self, host: HostParameters, step: Step) -> Step:
+        """Return `step` with the preconditions and gates of the daemon. Raises RunbookError."""
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        """Return hosts with the role in the order of their turns."""
+
+    def is_well(self, host: HostParameters) -> CheckOutcome:
+        """Check that the next host may follow this one."""
+
+
+def rules_of(hosts: object, role: Role) -> DaemonRules:
+    """Return the rules of the daemon with a role, for these `Hosts`. Raises RunbookError if none are installed.
+
+    The services supply them through the entry point `runbook.guards`, so no caller must register them to be safe.
+    """
+    from importlib.metadata import entry_points
+
+    for entry in entry_points(group="runbook.guards", name="daemons"):
+        rules: DaemonRules = entry.load()(hosts, role)
+        return rules
+    raise RunbookError(
+        f"the guards of the role {role} are not installed",
+        "install the package runbook again; in a checkout, run `make environment`",
+    )
+
+
+class CallGuards:
+    """The daemons that the steps of a call turn out to concern. `rules_of` is called once for each."""
+
+    def __init__(self, site: Site, rules_of: Callable[[Role], DaemonRules]) -> None:
+        self._site, self._rules_of = site, rules_of
+        self._adding = threading.Lock()
+        self.rules: dict[Role, DaemonRules] = {}
+
+    def guarded(self, host: HostParameters, step: Step, state: str) -> Step:
+        """Return `step`, whose probe printed `state`, with the guards that it lacks; otherwise `step` itself."""
+        roles = tuple(step.unguarded_roles(self._site, state))
+        role = next((role for role in roles if role in host.roles), None)
+        if roles == ("mesos_master",) and self._site.having("mesos_master"):
+            role = "mesos_master"  # on any host: an extra master can corrupt the replicated log
+        if role is None:
+            return step
+        with self._adding:
+            if role not in self.rules:
+                self.rules[role] = self._rules_of(role)
+        return self.rules[role].guarded(host, step)
+
+    @property
+    def patience(self) -> float:
+        """The seconds within which all these daemons must be back on a host."""
+        return max((rules.patience for rules in self.rules.values()), default=0.0)
+
+    def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        """Return the hosts in the order that the daemons need. Of several, ZooKeeper has the last word."""
+        for role in sorted(self.rules):
+            others = [host for host in hosts if role not in host.roles]
+            hosts = [*others, *self.rules[role].order([host for host in hosts if role in host.roles])]
+        return hosts
+
+    def is_well(self, host: HostParameters) -> CheckOutcome:
+        """Check that these daemons work on a host."""
+        outcome = CheckOutcome(True, f"{host.name} has none of the daemons")
+        for role in sorted(self.rules.keys() & set(host.roles)):
+            if not (outcome := self.rules[role].is_well(host)).holds:
+                break
+        return outcome

@@ -1,0 +1,508 @@
+"""The life cycle of steps on one host: probe, plan, change, and probe again, in as few executions as possible.
+
+The first execution of a script on the host probes all steps, which share their queries (`queries.py`). The next one
+makes the changes, and probes each step again after its change.
+
+A *wave* consists of the steps that can be planned from what is known now. It ends before a step whose current state a
+pending change may alter, such as a file that a package may install. That step is probed at the end of the wave's
+execution, and the next wave is planned from the output. A host without differences costs one execution.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
+from runbook.events import emit_progress
+from runbook.facts.host import HostFacts
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import Precondition
+from runbook.remote.engine.choices import Choices, of_step, record_choice
+from runbook.remote.engine.fetching import PendingFacts, host_facts
+from runbook.remote.engine.prediction import unknown_until
+from runbook.remote.engine.step import ANYTHING, Change, ProbedState, Step
+from runbook.remote.modes import Mode, Status
+from runbook.remote.queries import Queries, probe_pieces
+from runbook.remote.readings import readings
+from runbook.remote.results import BAD, StepResult
+from runbook.remote.ssh.relay import NOTICE, Delivery
+from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
+from runbook.remote.ssh.shell import Frame, Piece, Transcript, question, quote
+from runbook.remote.ssh.state_directory import Upload, state_path
+from runbook.remote.ssh.uploads import artifact_size, placing, reporting
+from runbook.secrets import mask
+
+MAX_RECONNECTS = 2
+"""Maximum number of times that a call reconnects to a host after a lost connection."""
+
+NOTHING: frozenset[str] = frozenset()
+
+
+@dataclass(eq=False)
+class _StepRun:
+    """The progress of one step on this host.
+
+    state: the output of the last probe. error: why the probe failed, if it did.
+    change: what remains to be done. attempted: the change that was sent to the host and may have been made.
+    cut_off: whether the output of a script ended before it showed what became of `attempted`.
+    notes: what the result adds to its summary.
+    fetching: the facts that the script of the current wave fetches for this step.
+    """
+
+    index: int
+    step: Step
+    state: str = ""
+    error: StepFailed | None = None
+    change: Change | None = None
+    attempted: Change | None = None
+    cut_off: bool = False
+    result: StepResult | None = None
+    notes: list[str] = field(default_factory=list)
+    fetching: PendingFacts | None = None
+
+    @property
+    def pending(self) -> Change | None:
+        """The change to make, or None if there is none or it is only reported (`Change.kept`)."""
+        return self.change if self.change is not None and not self.change.kept else None
+
+    def probe(self) -> str:
+        """Return the sh text of the step's probe."""
+        return self.step.probe()
+
+    def read(self, frame: Frame, host: HostFacts) -> None:
+        """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
+        self.state, self.error = frame.out, None
+        if self.step.needed_facts:
+            self.state = ProbedState(frame.out, host)
+        if frame.status:
+            output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
+            self.error = StepFailed(f"could not determine the current state: {output}")
+
+    def plan(self, touched: frozenset[str] = NOTHING) -> Change | None:
+        """Return the change from the last probed state to the desired one, or None. `touched`: paths that will change.
+
+        Raises StepFailed if the probe failed, the desired state cannot be reached, or a file to upload is not as
+        expected.
+        """
+        if self.error is not None:
+            raise self.error
+        change = self.step.plan(self.state, touched)
+        for upload in change.uploads if change else ():
+            artifact_size(upload)
+        return change
+
+
+@dataclass
+class HostRun:
+    """The steps of one call on one host.
+
+    record: the name of the record, under which the host keeps backups.
+    seconds: how long a script or an upload may take without progress.
+    deliveries: the outcomes of relays and uploads for the next wave.
+    with_guards: returns a step with the guards that it needs, given the output of its probe.
+    choices: what a reviewed plan or an earlier attempt has chosen for the steps.
+    installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
+        sets it if it finds the first.
+    ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
+    """
+
+    session: SshSession
+    steps: Sequence[Step]
+    mode: Mode
+    record: str
+    seconds: float
+    deliveries: dict[Upload, Delivery] = field(default_factory=dict)
+    with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
+    choices: Choices = field(default_factory=Choices, kw_only=True)
+    installing: str = field(default="", kw_only=True)
+    ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
+    _runs: list[_StepRun] = field(init=False)
+    _wave: list[_StepRun] = field(default_factory=list)
+    _reconnects: int = 0
+    _began: float = field(default_factory=time.monotonic)
+
+    def __post_init__(self) -> None:
+        self._runs = [_StepRun(index, step) for index, step in enumerate(self.steps)]
+        self._wave = []
+
+    @property
+    def host(self) -> str:
+        """The name of the host."""
+        return self.session.name
+
+    @property
+    def results(self) -> tuple[StepResult, ...]:
+        """The results so far."""
+        return tuple(run.result for run in self._runs if run.result is not None)
+
+    @property
+    def changes(self) -> list[tuple[Step, Change]]:
+        """The changes that the next wave will make."""
+        return [(run.step, run.pending) for run in self._wave if run.pending is not None and run.result is None]
+
+    @property
+    def predicted(self) -> list[tuple[Step, Change]]:
+        """In plan and verify mode, the changes that an apply would make."""
+        return [(run.step, run.pending) for run in self._runs if run.pending is not None]
+
+    @property
+    def preconditions(self) -> list[Precondition]:
+        """The claims that must hold before the next wave, each once."""
+        claims = (claim for step, change in self.changes for claim in step.preconditions(self.host, change))
+        return list({claim.claim: claim for claim in claims}.values())
+
+    @property
+    def failed(self) -> bool:
+        """Whether a step failed, or the host could not be reached."""
+        return any(result.status in BAD for result in self.results)
+
+    @property
+    def finished(self) -> bool:
+        """Whether every step has a result."""
+        return not self._left
+
+    def guarded(self, action: Callable[[], None]) -> None:
+        """Call `action`, and turn an error into results of the remaining steps, so that the other hosts continue.
+
+        Raises RecordError if a result cannot be recorded.
+        """
+        try:
+            action()
+        except HostUnreachable as error:
+            self._end(Status.UNREACHABLE, error)
+        except RecordError:  # no work continues unrecorded
+            raise
+        except RunbookError as error:
+            self._end(Status.FAILED, error)
+
+    def look(self, steps: Sequence[Step] | None = None) -> None:
+        """Probe the remaining steps and plan the next wave; in plan and verify mode, determine all results.
+
+        `steps` are a newer description of the steps. After the first change, they only replace those of their labels.
+        """
+        untouched = not any(run.result or run.attempted for run in self._runs)
+        if steps is not None and untouched:
+            self.steps = steps
+            self.__post_init__()
+        elif steps is not None:
+            newer = {step.label: step for step in steps}
+            for run in self._left:
+                run.step = newer.get(run.step.label, run.step)
+        if untouched:
+            self._began = time.monotonic()
+        self._probe()
+        if self._add_guards():
+            self._probe()
+        for run in self._left:
+            if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
+                run.step = run.step.with_choice(chosen)
+        self._plan()
+
+    def _add_guards(self) -> bool:
+        """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
+        replaced = False
+        for run in self._left:
+            step = self.with_guards(run.step, run.state) if self.with_guards else run.step
+            replaced |= step is not run.step
+            run.step = step
+        return replaced
+
+    def is_converged(self) -> bool:
+        """Return whether the host is known to have no difference. Nothing is recorded."""
+        try:
+            self._probe()
+            return all(change is None or change.kept for change in (run.plan() for run in self._runs))
+        except RunbookError:
+            return False
+
+    def upload(self) -> None:
+        """Upload the files of the wave that have not arrived yet.
+
+        If an upload fails, its step fails and the steps after it are skipped.
+        """
+        for run in self._wave:
+            for upload in run.pending.uploads if run.pending and run.result is None else ():
+                delivery = self.deliveries.get(upload, Delivery(None))
+                try:
+                    path = delivery.path or self.session.upload(upload, self._deadline, reporting(self.host, upload))
+                except StepFailed as error:
+                    self._end(Status.FAILED, error, run)
+                    return
+                self.deliveries[upload] = replace(delivery, path=path)
+
+    def act(self) -> None:
+        """Make the changes of the current wave, probe again, and plan the next wave."""
+        try:
+            self.upload()
+            if self.finished:  # an upload failed
+                return
+            if labels := [step.label for step, _ in self.changes]:
+                begin_change(self.host, *labels)
+            pieces = self._pieces()
+            transcript = self._execute(pieces, exclusive=True)
+        except ShellBroken as broken:
+            self._judge(broken.transcript)
+            if not self.finished:
+                raise
+            return
+        except (ConnectionLost, DeadlinePassed) as broken:
+            succeeded = self._judge(broken.transcript)
+            if self.finished:
+                return
+            if not succeeded:  # nothing is tried again after a failure
+                raise
+            self._reconnect_after(broken)
+            # It is unknown which of the remaining changes were made. Wait for the script if it is still running, probe,
+            # and plan again: nothing is repeated blindly.
+            self._probe(exclusive=True)
+        else:
+            if not self._judge(transcript):
+                self._skip_after_failure(self._left)
+        if not self.finished:
+            self._plan()
+
+    def skip(self, reason: str, steps: Sequence[Step] = ()) -> None:
+        """Skip the remaining steps because of `reason`.
+
+        If `steps` is given, `reason` concerns only these; the other steps report it as that of another step. A step
+        whose script was cut off by a lost connection is not skipped: it is changed if the host shows that, or failed.
+        """
+        for run in self._left:
+            concerned = not steps or run.step.label in {step.label for step in steps}
+            why = reason if concerned else f"another step of this host: {reason}"
+            if run.attempted is None:
+                self._finish(run, Status.SKIPPED, why)
+            elif run in self._wave and run.pending is None:
+                self._accept(run)
+            else:
+                summary = (
+                    f"{run.attempted.summary}: interrupted, and may be partly made; the second try was skipped: {why}"
+                )
+                self._finish(run, Status.FAILED, summary, run.attempted.diff)
+
+    # the script
+
+    @property
+    def _deadline(self) -> float:
+        return time.monotonic() + self.seconds
+
+    @property
+    def _left(self) -> list[_StepRun]:
+        return [run for run in self._runs if run.result is None]
+
+    def _pieces(self) -> list[Piece]:
+        """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
+        pieces = []
+        for run in self._left:
+            if run in self._wave and (change := run.pending) is not None:
+                run.attempted = change
+                for upload in change.uploads:
+                    path, note = self.deliveries[upload].path, self.deliveries[upload].note
+                    assert path is not None
+                    run.notes += filter(None, [note])
+                    pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
+                pieces.append(Piece(f"change-{run.index}", run.step.script(change), must_succeed=True))
+            run.fetching = PendingFacts(host_facts(self.session, self.mode), run.step.needed_facts, run.index)
+            scripts = run.fetching.scripts | {f"probe-{run.index}": run.probe()}
+            pieces += [Piece(key, question(script), short=True) for key, script in scripts.items()]
+        self.deliveries.clear()
+        return pieces
+
+    def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
+        ended = 0
+
+        def progress(word: str, key: str) -> None:
+            nonlocal ended
+            ended += word == "end"
+            kind, _, index = key.partition("-")
+            if word == "begin" and kind == "change":
+                label = self.steps[int(index)].label
+                emit_progress(label, host=self.host, done=ended, total=len(pieces))
+
+        backup = f"RUNBOOK_BACKUP={quote(state_path('backup', self.record))}\n"
+        return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)
+
+    def _probe(self, exclusive: bool = False) -> None:
+        """Probe the remaining steps that were not read ahead. If the connection breaks, reconnect and probe again."""
+        needing = [run for run in self._left if run.step.needed_facts]
+        needed = (fact for run in needing for fact in run.step.needed_facts)
+        fetching = PendingFacts(host_facts(self.session, self.mode), needed, needing[0].index if needing else 0)
+        scripts: dict[str, tuple[str, Queries]] = {key: (script, ()) for key, script in fetching.scripts.items()}
+        frames: dict[str, Frame] = {}
+        for run in self._left:
+            script = run.probe()
+            if reading := readings.answer(self.session, script, self.mode):
+                frames[f"probe-{run.index}"] = reading.frame
+            else:
+                scripts[f"probe-{run.index}"] = (script, run.step.queries)
+        if scripts or not self._left:  # without any step, the execution still shows that the host answers
+            frames |= self._execute_again_if_lost(probe_pieces(scripts), exclusive).frames
+        host = fetching.take(frames)
+        for run in self._left:
+            run.read(frames[f"probe-{run.index}"], host)
+
+    def _execute_again_if_lost(self, pieces: Sequence[Piece], exclusive: bool) -> Transcript:
+        while True:
+            try:
+                return self._execute(pieces, exclusive)
+            except (ConnectionLost, DeadlinePassed) as broken:
+                self._reconnect_after(broken)
+
+    def _reconnect_after(self, broken: ConnectionLost | DeadlinePassed) -> None:
+        """Return if the call may reconnect; otherwise raise `broken`, with the label of the step that was running."""
+        self._reconnects += 1
+        if self._reconnects <= MAX_RECONNECTS and isinstance(broken, ConnectionLost):
+            return
+        for key, frame in broken.transcript.frames.items():
+            if frame.status is None:
+                label = self.steps[int(key.partition("-")[2])].label
+                broken.message = f"{broken.message}; it was running '{label}'"
+        raise broken
+
+    # plans and results
+
+    def _plan(self) -> None:
+        """Plan the remaining steps; in apply mode up to the first one whose state a pending change may alter."""
+        self._wave, self.ahead = [], []
+        pending: dict[str, Step] = {}
+        for run in self._left:
+            altered_by = _altered_by(run.step, pending)
+            if altered_by is not None and self.mode is Mode.APPLY:
+                for later in self._left[len(self._wave) :]:
+                    if not later.error and (change := later.step.plan_ahead(later.state, frozenset(pending))):
+                        self.ahead.append((later.step, change))
+                break
+            error = None
+            try:
+                # In verify mode nothing is going to change.
+                run.change = run.plan(NOTHING if self.mode is Mode.VERIFY else frozenset(pending))
+            except StepFailed as failure:
+                if altered_by is None:
+                    self._end(Status.FAILED, failure, run)
+                    break
+                run.change, error = None, failure  # the pending change may remove the cause
+            if run.pending and run.pending.chosen:
+                record_choice(of_step(self.host, run.step.label), run.pending.chosen)
+            for path in run.step.touches if run.pending else ():
+                pending.setdefault(path, run.step)
+            if self.mode is Mode.APPLY:
+                self._wave.append(run)
+            else:
+                self._predict(run, altered_by, error)
+        if self.mode is Mode.APPLY and not self.changes:
+            for run in self._wave:
+                self._accept(run)
+
+    def _predict(self, run: _StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
+        """Set the result of a step in plan or verify mode."""
+        summary, diff = (run.change.summary, run.change.diff) if run.change else ("", "")
+        awaited = altered_by.label if altered_by is not None else ""
+        if self.mode is Mode.PLAN and run.pending:
+            if not awaited and any(path.startswith("/") for path in run.step.touches):
+                awaited = self.installing
+            if ANYTHING in run.step.touches:
+                self.installing = self.installing or run.step.label
+        if awaited and (error or self.mode is Mode.PLAN):
+            summary = unknown_until(awaited, error.message if error else summary)
+        if run.change and run.change.uploads and self.session.login.relay:
+            run.notes.append(NOTICE)
+        kept = run.change is not None and run.change.kept
+        status = Status.KEPT if kept else Status.WOULD_CHANGE if summary else Status.OK
+        is_open = bool(awaited) or (run.change is not None and run.change.uncertain)
+        uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
+        self._finish(run, status, summary, diff, uncertain=uncertain)
+
+    def _judge(self, transcript: Transcript) -> bool:
+        """Set the results of the wave, and the states of the steps after it, as far as the transcript goes.
+
+        A script ends at a change that fails, but not at one that its probe does not confirm: only `plan` can tell that.
+        So the changes after an unconfirmed one get their own results, and the other steps are skipped.
+        Returns False if a step failed.
+        """
+        frames = transcript.frames
+        confirmed = True
+        for run in self._left:
+            scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
+            if failed := next((frame for frame in scripts if frame.status), None):
+                assert run.change is not None
+                output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
+                self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {output}"), run)
+                return False
+            probe = frames.get(f"probe-{run.index}")
+            if probe is None or probe.status is None:
+                for unseen in self._left:
+                    unseen.cut_off = unseen.attempted is not None
+                break
+            assert run.fetching is not None
+            run.read(probe, run.fetching.take(frames))
+            if run in self._wave and (confirmed or run.attempted):
+                confirmed &= self._settle(run)
+            elif not confirmed:
+                self._skip_after_failure([run])
+        return confirmed
+
+    def _settle(self, run: _StepRun) -> bool:
+        """Set the result of a step from its last probe. Return False if the step failed."""
+        try:
+            run.change = run.plan()
+        except (StepFailed, HostUnreachable) as error:  # its plan may have asked for a further fact
+            made = "the change was made, but is not confirmed: " if run.attempted else ""
+            self._finish(run, Status.FAILED, f"{made}{error}")
+            return False
+        if run.pending is not None:
+            message = f"the change was made, but the host still does not show the desired state:\n{run.pending.diff}"
+            self._finish(run, Status.FAILED, message)
+            return False
+        self._accept(run)
+        return True
+
+    def _accept(self, run: _StepRun) -> None:
+        """Set the result of a step that is in the desired state, or whose difference is kept."""
+        if run.attempted is not None:
+            self._finish(run, Status.CHANGED, run.attempted.summary, run.attempted.diff)
+        elif run.change is not None:
+            self._finish(run, Status.KEPT, run.change.summary, run.change.diff)
+        else:
+            self._finish(run, Status.OK)
+
+    def _finish(
+        self, run: _StepRun, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False
+    ) -> None:
+        seconds = time.monotonic() - self._began
+        summary = "; ".join(filter(None, [summary, *run.notes]))
+        run.result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain).record()
+
+    def _end(self, status: Status, error: RunbookError, at: _StepRun | None = None) -> None:
+        """Make `error` the result of the step `at`, or of the first step without a result.
+
+        The steps after it are skipped, or also `unreachable` if that is the status.
+        """
+        first, *others = (run for run in self._left if at is None or run.index >= at.index)
+        self._give_up(first, status, error.message, error.hint)
+        if status is Status.UNREACHABLE:
+            for run in others:
+                self._give_up(run, status, error.message)
+        else:
+            self._skip_after_failure(others)
+
+    def _skip_after_failure(self, runs: Sequence[_StepRun]) -> None:
+        """Skip steps because an earlier one failed. One that may have run fails too."""
+        for run in runs:
+            self._give_up(run, Status.FAILED if run.cut_off else Status.SKIPPED, "an earlier step failed")
+
+    def _give_up(self, run: _StepRun, status: Status, reason: str, hint: str | None = None) -> None:
+        """Set the result of a step that did not succeed, with the change that it may have made."""
+        diff = ""
+        if run.cut_off and run.attempted:
+            reason += "; the change may have been made"
+            diff = run.attempted.diff
+        self._finish(run, status, str(RunbookError(reason, hint)), diff)
+
+
+def _altered_by(step: Step, pending: dict[str, Step]) -> Step | None:
+    """Return the pending step whose change may alter the current state of `step`, if there is one."""
+    if ANYTHING in pending:
+        return pending[ANYTHING]
+    return next((pending[path] for path in step.reads if path in pending), None)

@@ -1,0 +1,276 @@
+"""A step: the desired state of one thing on a host."""
+
+from __future__ import annotations
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, Self
+
+from runbook._released import released_names
+from runbook.errors import StepFailed
+from runbook.facts.fact import AnyFact
+from runbook.facts.host import HostFacts
+from runbook.remote.diff import ABSENT, Differences, before_after
+from runbook.remote.gates.request import GateRequest
+from runbook.remote.queries import Queries
+from runbook.remote.ssh.state_directory import Upload
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from runbook.remote.checks import Precondition
+    from runbook.site import Role, Site
+
+ANYTHING = "*"
+"""The value in `Step.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""
+
+
+@dataclass(frozen=True)
+class Change:
+    """The difference between the current and the desired state, and what the script needs to remove it.
+
+    summary, diff: the difference as people see it.
+    observed: the state that the script must still find when it runs, such as the hash of a file (compare and swap).
+    content: the new content of a file.
+    actions: the names of the actions that the script takes.
+    uploads: the files that the script needs on the host.
+    gate: the approval that the change needs. further_gates: those that it needs besides (`with_gate`).
+    covered_gates: gates that also apply, and that the approval of `gate` includes (`covering`).
+    consequence, evidence: shown by the gate: what the change does beyond the step itself, and a table of the affected
+        containers, tags or tasks.
+    foreseen_consequence: the same consequence in the words of a plan that could not know its details. The gate is asked
+        in these words if the reviewed plan has them.
+    uncertain: the current state cannot be read yet, so the apply may find nothing to do.
+    kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
+    after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
+    chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
+        recorded, and the apply of a plan passes it to `Step.with_choice`.
+    """
+
+    summary: str
+    diff: str = ""
+    observed: str = ""
+    content: bytes | None = field(default=None, repr=False)
+    actions: tuple[str, ...] = ()
+    uploads: tuple[Upload, ...] = ()
+    gate: str | None = None
+    consequence: str = ""
+    kept: bool = False
+    evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
+    after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    further_gates: tuple[str, ...] = field(default=(), kw_only=True)
+    covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
+    chosen: str = field(default="", kw_only=True)
+    uncertain: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    foreseen_consequence: str = field(default="", repr=False, kw_only=True)
+
+    @property
+    def gates(self) -> tuple[str, ...]:
+        """All gates that must be approved, `gate` first."""
+        return tuple(dict.fromkeys(filter(None, (self.gate, *self.further_gates))))
+
+    def with_gate(self, name: str, consequence: str = "") -> Change:
+        """Return the change with one more gate, which needs an approval of its own, and with its `consequence`."""
+        gate, *further = dict.fromkeys((*self.gates, name))
+        foreseen = self.foreseen_consequence and "; ".join(filter(None, [self.foreseen_consequence, consequence]))
+        consequence = "; ".join(filter(None, [self.consequence, consequence]))
+        return replace(
+            self, gate=gate, further_gates=tuple(further), consequence=consequence, foreseen_consequence=foreseen
+        )
+
+    def covering(self, *names: str | None) -> Change:
+        """Return the change with gates that apply too, but are not asked: `gate` needs as many approvers as they do.
+
+        If the change has no gate, the first name becomes its gate. None is ignored.
+        """
+        gate = self.gate or next(filter(None, names), None)
+        covered = dict.fromkeys(name for name in (*self.covered_gates, *names) if name and name != gate)
+        return replace(self, gate=gate, covered_gates=tuple(covered))
+
+    def escalated(self, name: str) -> Change:
+        """Return the change behind the gate `name`, which stands for a worse case of its `gate` and covers that."""
+        return replace(self, gate=name).covering(self.gate)
+
+    def requests(self) -> tuple[GateRequest, ...]:
+        """Return the question at each of `gates`."""
+        question = self.consequence or self.summary
+        return tuple(
+            GateRequest(name, question, self.evidence, () if position else self.covered_gates)
+            for position, name in enumerate(self.gates)
+        )
+
+    @property
+    def additions(self) -> list[str]:
+        """The desired side of `diff`. The current side may hold values that never stay the same, such as a pid."""
+        return [line[1:] for line in self.diff.splitlines() if line.startswith("+")]
+
+
+class Step(ABC):
+    """The desired state of one thing on a host."""
+
+    @property
+    def touches(self) -> frozenset[str]:
+        """The paths (or ANYTHING) that a change of this step alters."""
+        return frozenset()
+
+    @property
+    def reads(self) -> frozenset[str]:
+        """The paths that determine the plan. If a pending change touches one, the step is probed again afterwards."""
+        return frozenset()
+
+    @property
+    def activates(self) -> frozenset[str]:
+        """The paths whose content a change of this step puts into effect, as a restart does."""
+        return frozenset()
+
+    @property
+    def queries(self) -> Queries:
+        """The queries that this probe shares with other probes. If an answer is missing, it runs its own command."""
+        return ()
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts that are fetched with the probe, also directly after the change (see `ProbedState`)."""
+        return ()
+
+    @property
+    @abstractmethod
+    def label(self) -> str:
+        """The subject of the step in a few words, the same on every host."""
+
+    @abstractmethod
+    def probe(self) -> str:
+        """Return the sh text that prints the current state. It changes nothing."""
+
+    @abstractmethod
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        """Return the change from `state`, the output of the probe, to the desired state; None if nothing differs.
+
+        `pending` holds the paths that earlier steps of the same call will change. Raises StepFailed if the step must
+        not touch what is there, such as a directory in the place of a file.
+        """
+
+    @abstractmethod
+    def script(self, change: Change) -> str:
+        """Return the sh text that makes `change`. Any exit status but 0 is a failure."""
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        """Return the claims that must hold just before `change` is made on the host with this name.
+
+        They are evaluated after the gate, however the step is applied. Hosts are then changed one at a time.
+        """
+        return ()
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        """Return the roles whose daemon this step may start, stop or replace without having that daemon's guards.
+
+        `state` is the output of the probe. `Hosts` gives such a step the guards, gates and order of the daemon.
+        """
+        return ()
+
+    def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
+        """Return a change whose gates must be approved before the `pending` paths that this step `reads` change."""
+        return None
+
+    def with_choice(self, chosen: str) -> Step:
+        """Return the step that takes an earlier `Change.chosen` instead of choosing again. It has the same probe."""
+        return self
+
+    def reviewed(self, change: Change) -> Sequence[str]:
+        """Return what `change` writes. A reviewed plan approves its gate only if the plan had each of these texts."""
+        return change.additions
+
+
+class ProbedState(str):
+    """The `state` of a step that has `needed_facts`: the output of its probe, and in `host` the facts of that moment.
+
+    A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution.
+    """
+
+    host: HostFacts
+
+    def __new__(cls, output: str, host: HostFacts) -> Self:
+        state = super().__new__(cls, output)
+        state.host = host
+        return state
+
+    def __reduce__(self) -> tuple[type[str], tuple[str]]:
+        return str, (str(self),)  # a copy is plain text: facts may contain secrets, and belong to a connection
+
+
+def part_of(state: str, text: str) -> str:
+    """Return `text`, a part of `state`, with the facts that `state` has. For a step that wraps others."""
+    if isinstance(state, ProbedState):
+        return ProbedState(text, state.host)
+    return text
+
+
+class FactStep(Step):
+    """A step that has no probe of its own, and plans from facts."""
+
+    @property
+    @abstractmethod
+    def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts from which it plans; at least one."""
+
+    def probe(self) -> str:
+        return ":\n"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if not isinstance(state, ProbedState):
+            raise StepFailed(f"'{self.label}' cannot be planned from text", "give the step to `Hosts.apply`")
+        return self.plan_from(state.host, pending)
+
+    @abstractmethod
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Like `plan`. Read facts with `HostFacts.value`, so that an unknown one fails the step."""
+
+
+class StateStep(Step):
+    """A step that compares named values, such as the mode and the owner of a directory.
+
+    The change is derived from the values that differ: its diff, its actions (the names of the values) and by default
+    its summary.
+    """
+
+    @abstractmethod
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        """Return the current and the desired value of everything that is compared, by name.
+
+        An example is `{"mode": ("700", "755"), "owner": ("root", "root")}`. ABSENT is the value of something that does
+        not exist, or should not. The arguments are those of `plan`.
+        """
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        differences = {name: pair for name, pair in self.compare(state, pending).items() if pair[0] != pair[1]}
+        return self.change(differences) if differences else None
+
+    def change(self, differences: Differences) -> Change:
+        """Return the change that removes these differences."""
+        return Change(self.summary(differences), before_after(differences), actions=tuple(differences))
+
+    def summary(self, differences: Differences) -> str:
+        """Return what the change does, in a few words."""
+        is_new = all(current == ABSENT for current, _ in differences.values())
+        return "create" if is_new else f"set {', '.join(differences)}"
+
+
+def check_name(name: str, what: str) -> None:
+    """Raise ValueError if a program could take `name` for an option or for several words.
+
+    `what` describes the named thing in the error message, such as `a service`.
+    """
+    if not re.fullmatch(r"[^-\s\0][^\s\0]*", name):
+        raise ValueError(f"{name!r} is not the name of {what}")
+
+
+def check_path(path: str) -> None:
+    """Raise ValueError unless `path` is absolute and normalized."""
+    if not path.startswith("/") or path == "/" or str(PurePosixPath(path)) != path or ".." in path.split("/"):
+        raise ValueError(f"{path!r} is not a plain absolute path")
+
+
+released_names(__name__)

@@ -1,0 +1,190 @@
+"""What stands between the plan of a wave and its changes: gates, a second look at the host, and preconditions.
+
+Every change on a host passes `Waves.make`, whichever chapter, range or call it comes from.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import CheckFailed, GateRefused
+from runbook.remote.checks import Precondition, require
+from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.targets import Targets
+from runbook.remote.gates.approval import ROUNDS, Approval, unsteady
+from runbook.remote.gates.request import STEP_COLUMNS, DiffHashes, GateRequest, diff_hashes
+from runbook.remote.ssh.relay import relay
+from runbook.remote.ssh.state_directory import Upload
+
+
+@dataclass
+class Waves:
+    """The changes of one call in mode `apply`.
+
+    `steps` returns the current steps of a host. `stopped` is the last refused gate or failed precondition.
+    """
+
+    approval: Approval
+    targets: Targets
+    steps: Callable[[str], Sequence[Step]]
+    stopped: GateRefused | CheckFailed | None = None
+    _approved: set[_GatedChange] = field(default_factory=set)
+    _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
+
+    def ask(self, runs: Sequence[HostRun]) -> None:
+        """Ask for the approvals that the next wave of each host lacks, and skip the hosts whose gate is refused.
+
+        One question covers all hosts. The approval is valid for the consequences that it listed, and for no others.
+        """
+        for gate in dict.fromkeys(item.gate for run in runs for item in self._unapproved(run)):
+            changes = [item for run in runs for item in self._unapproved(run) if item.gate == gate]
+            if not changes:  # these hosts were skipped because another gate was refused
+                continue
+            try:
+                self.approval.require(_request(gate, changes))
+            except GateRefused as refused:
+                self.stopped = refused
+                for run in runs:
+                    if labels := [item.label for item in changes if item.host == run.host]:
+                        run.skip(f"gate '{gate}' was not approved", [s for s in run.steps if s.label in labels])
+            else:
+                self._approved.update(changes)
+
+    def make(self, runs: Sequence[HostRun], conditions: Sequence[Precondition] = ()) -> None:
+        """Make the changes of hosts that were probed, wave by wave. `conditions` must hold before each wave.
+
+        Hosts are changed at the same time, unless a precondition is involved: the change of one host may falsify the
+        precondition of another.
+        """
+        selected = [run for run in runs if self.targets.include(run.host)]
+
+        def advance(run: HostRun, doubtful: bool, alone: bool) -> None:
+            if reason := self._stop(selected):
+                run.skip(reason)
+            elif not doubtful or self._may_change(run, conditions, alone):
+                self._looks[run.host] = 0
+                run.guarded(run.act)
+
+        while left := [run for run in runs if not run.finished]:
+            gated = any(change.gates for run in left for _, change in run.changes + run.ahead)
+            self.ask(left)
+            left = [run for run in left if not run.finished]
+            alone = bool(conditions) or any(run.preconditions for run in left)
+            workers = self.targets.workers(len(selected))
+            if not self._stop(selected):
+                _relay(left, workers)
+            run_concurrently(
+                partial(advance, doubtful=gated or alone, alone=alone), left, workers=1 if alone else workers
+            )
+
+    def _may_change(self, run: HostRun, conditions: Sequence[Precondition], alone: bool) -> bool:
+        """Plan the wave of a host again, and return whether it is approved and its preconditions hold at this moment.
+
+        Whatever takes time (an upload, a wait for a precondition) is followed by another plan. If the result is False
+        and the host has no results, it comes back with the next round.
+        """
+        self._looks[run.host] += 1
+        run.guarded(partial(self._look_again, run))
+        if run.finished or any(self._unapproved(run)) or (run.preconditions and not alone):
+            return False
+        try:
+            return require([*conditions, *run.preconditions])
+        except CheckFailed as error:
+            self.stopped = error
+            run.skip(f"not changed: {error.message}")
+            return False
+
+    def _look_again(self, run: HostRun) -> None:
+        if self._looks[run.host] > ROUNDS:
+            raise unsteady(run.host)
+        run.upload()
+        if not run.finished:
+            run.look(self.steps(run.host))
+
+    def _stop(self, selected: Sequence[HostRun]) -> str | None:
+        """Return why no further change may be started; None if it may."""
+        if isinstance(self.stopped, CheckFailed):
+            return f"not changed, because of an earlier host: {self.stopped.message}"
+        if self.targets.max_errors is None:  # reading all results for each host would take quadratic time
+            return None
+        return self.targets.stop([run.host for run in selected if run.failed], len(selected))
+
+    def _unapproved(self, run: HostRun) -> Iterator[_GatedChange]:
+        if run.finished:
+            return iter(())
+        changes = [(step, self._as_reviewed(run.host, step, change)) for step, change in run.changes + run.ahead]
+        return (item for item in _gated(run.host, changes) if item not in self._approved)
+
+    def _as_reviewed(self, host: str, step: Step, change: Change) -> Change:
+        """Return the change with its `foreseen_consequence` if the reviewed plan showed that at all its gates."""
+        if not change.foreseen_consequence:
+            return change
+        foreseen = replace(change, consequence=change.foreseen_consequence)
+        requests = (_request(item.gate, [item]) for item in _gated(host, [(step, foreseen)]))
+        if all(request.consequences <= self.approval.consent.consequences for request in requests):
+            return foreseen
+        return change
+
+
+@dataclass(frozen=True)
+class _GatedChange:
+    """The change of one step on one host, at one of its gates."""
+
+    gate: str
+    host: str
+    label: str
+    consequence: str
+    covers: tuple[str, ...]
+    diffs: DiffHashes = field(compare=False)
+
+
+def _gated(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterator[_GatedChange]:
+    """Yield each change at each of its gates, with its diff and those of the files that it puts into effect."""
+    for step, change in changes:
+        for request in change.requests():
+            diffs: DiffHashes = frozenset()
+            for other, written in changes:
+                if other is step or other.touches & step.activates:
+                    diffs |= diff_hashes((host, other.label, request.question), other.reviewed(written))
+            yield _GatedChange(request.name, host, step.label, request.question, request.covers, diffs)
+
+
+def _request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
+    import pandas as pd
+
+    hosts = ", ".join(dict.fromkeys(item.host for item in changes))
+    table = pd.DataFrame([(item.host, item.label, item.consequence) for item in changes], columns=list(STEP_COLUMNS))
+    covers = tuple(dict.fromkeys(name for item in changes for name in item.covers))
+    diffs = frozenset(pair for item in changes for pair in item.diffs)
+    return GateRequest(gate, f"{gate} on {hosts}", table, covers, diffs)
+
+
+def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:
+    """Record the gates that the changes of a plan have."""
+    gates: dict[str, list[_GatedChange]] = {}
+    for run in runs:
+        for item in _gated(run.host, run.predicted):
+            gates.setdefault(item.gate, []).append(item)
+    for gate, changes in gates.items():
+        approval.expect(_request(gate, changes))
+
+
+def _relay(runs: Sequence[HostRun], workers: int | None) -> None:
+    """Relay each file that several hosts with `ssh.relay` need for their next wave."""
+    needed: dict[Upload, dict[str, HostRun]] = {}
+    for run in runs:
+        for _, change in run.changes if run.session.login.relay else ():
+            for upload in change.uploads:
+                if upload not in run.deliveries:
+                    needed.setdefault(upload, {})[run.host] = run
+    for upload, hosts in needed.items():
+        if len(hosts) > 1:
+            deadline = time.monotonic() + min(run.seconds for run in hosts.values())
+            for host, delivery in relay(upload, [run.session for run in hosts.values()], deadline, workers).items():
+                hosts[host].deliveries[upload] = delivery

@@ -1,0 +1,242 @@
+"""Gates: approvals before disruptive changes.
+
+A gate is approved by an option of the command, by an approval in the parameters, or by a person at a terminal or in a
+notebook. If no one can answer, the gate is refused, and the change is not made. Each answer is recorded with the
+question, the table shown, and the SHA-256 of both. An approval is valid for that plan alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from datetime import UTC, date, datetime
+from typing import TYPE_CHECKING, TypeVar
+
+from runbook.errors import GateRefused, SigningError, StepFailed
+from runbook.events import emit, emit_progress
+from runbook.interactive import is_interactive, operator
+from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
+from runbook.remote.modes import Mode
+from runbook.site import GATES, ApprovalParameters, Site
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+BUTTON_DEADLINE = 600.0
+"""Seconds to wait for the press of a button."""
+ROUNDS = 5
+"""How often a change is planned again before its plan counts as unsteady."""
+WITHOUT_OUTAGE = frozenset({"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "overwrite-tags"})
+"""The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
+
+Plan = TypeVar("Plan")
+
+
+@dataclass(frozen=True)
+class Approval:
+    """How gates are approved: all of them with `yes`, those that `consent` or `approvals` cover, others by a person.
+
+    With `require_reason` an approval counts only if it has a reason, which `yes` does not give. The gates in
+    `two_persons` also need a second person: `second` waits for one, and returns the name or None. `terminal`
+    asks the person at the terminal, if there is one; its second argument is `require_reason`. If all gates of
+    the runbook need two persons, so does every other gate, except those in `one_person`.
+    """
+
+    yes: bool = False
+    approvals: tuple[ApprovalParameters, ...] = ()
+    require_reason: bool = False
+    two_persons: frozenset[str] = frozenset()
+    second: Callable[[GateRequest, GateAnswer], str | None] | None = None
+    consent: Consent = field(default_factory=Consent)
+    terminal: Callable[[GateRequest, bool], GateAnswer] | None = None
+    one_person: frozenset[str] = field(default=frozenset(), kw_only=True)
+
+    @classmethod
+    def of(cls, site: Site, yes: bool = False) -> Approval:
+        """Return the rules of a site."""
+        two_persons = frozenset(gate for gate, count in site.approvers.items() if count > 1)
+        one_person = frozenset(site.approvers) - two_persons
+        return cls(yes, site.approvals, site.require_reason, two_persons, one_person=one_person)
+
+    def needs_two(self, gate: str) -> bool:
+        """Return whether a second person must approve a gate, because of its own rule or that of a lesser gate."""
+        return any(map(self._is_set_to_two, GateRequest(gate, "").gates))
+
+    def _is_set_to_two(self, gate: str) -> bool:
+        return gate in self.two_persons or (self.two_persons.issuperset(GATES) and gate not in self.one_person)
+
+    def require(self, request: GateRequest) -> GateAnswer:
+        """`ask` for approval of a request."""
+        return self.ask(request.name, request.question, request.evidence, request.covers, request.diffs)
+
+    def expect(self, request: GateRequest) -> None:
+        """`foresee` a request."""
+        self.foresee(request.name, request.question, request.evidence, request.covers, request.diffs)
+
+    def ask(
+        self,
+        name: str,
+        question: str,
+        evidence: pd.DataFrame | None = None,
+        covers: tuple[str, ...] = (),
+        diffs: DiffHashes = frozenset(),
+    ) -> GateAnswer:
+        """Ask for approval of the gate `name`, and return the answer.
+
+        `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. For
+        `covers` and `diffs` see `GateRequest`. Raises GateRefused if the gate is not approved.
+        """
+        request = GateRequest(name, question, evidence, covers, diffs)
+        answer = self._answer(request)
+        second, problem = None, None
+        if answer.approved and any(map(self.needs_two, request.gates)):
+            try:
+                second = self.second(request, answer) if self.second else None
+            except SigningError as error:
+                problem = error
+            problem = problem or SigningError(
+                "no second person signed the plan", "rerun, and have a second person sign it"
+            )
+            answer = replace(answer, approved=second is not None)
+        self._record(request, answer, second)
+        if not answer.approved:
+            raise self._refusal(request, problem)
+        return answer
+
+    def foresee(
+        self,
+        name: str,
+        question: str,
+        evidence: pd.DataFrame | None = None,
+        covers: tuple[str, ...] = (),
+        diffs: DiffHashes = frozenset(),
+    ) -> None:
+        """Record in a plan that its apply will `ask` this."""
+        request = GateRequest(name, question, evidence, covers, diffs)
+        emit(
+            event="gate_expected",
+            name=request.name,
+            question=request.question,
+            outage=not WITHOUT_OUTAGE.issuperset(request.gates),
+            consequences=sorted(request.consequences),
+            hosts=request.hosts,
+            plan=request.plan,
+            table=request.rows,  # all of them: this entry may approve them
+            **_covered(request),
+            **({"diffs": sorted(map(list, diffs))} if diffs else {}),
+            **({"approvers": 2} if any(map(self.needs_two, request.gates)) else {}),
+        )
+
+    def agree(self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
+        """Return a result of `plan` that is current and, in apply mode, approved at the gates that `requests` names.
+
+        `plan` is called again after the answers, which may have taken long, and what differs then is asked again. In
+        plan mode the gates are only recorded. Raises GateRefused, and StepFailed if the plan keeps changing.
+        """
+        approved: set[str] = set()
+        for _ in range(ROUNDS):
+            current = plan()
+            unapproved = [request for request in requests(current) if not request.consequences <= approved]
+            for request in unapproved:
+                if mode is Mode.PLAN:
+                    self.expect(request)
+                elif mode is Mode.APPLY:
+                    self.require(request)
+                    approved |= request.consequences
+            if mode is not Mode.APPLY or not unapproved:
+                return current
+        raise unsteady(unapproved[0].question)
+
+    def _answer(self, request: GateRequest) -> GateAnswer:
+        if self.yes and not self.require_reason:
+            return GateAnswer(True, "--yes", self.consent.reason)
+        if (answer := self.consent.answer(request)) and (answer.reason or not self.require_reason):
+            return answer
+        for approval in self.approvals:
+            if approval.gate == request.name and mismatch(approval, request) is None:
+                return GateAnswer(True, "approval in the parameters", approval.reason)
+        if is_interactive():
+            from runbook.remote.gates.dialog import ask_person
+
+            text = f"waiting for an answer at the gate {request.name}"
+            emit_progress(text)
+            return ask_person(request, self.require_reason, BUTTON_DEADLINE)
+        return self.terminal(request, self.require_reason) if self.terminal else GateAnswer(False)
+
+    @staticmethod
+    def _record(request: GateRequest, answer: GateAnswer, second: str | None) -> None:
+        emit(
+            event="gate",
+            name=request.name,
+            question=request.question,
+            answer="approved" if answer.approved else "refused",
+            by=operator() if answer.how else "",
+            how=answer.how,
+            reason=answer.reason,
+            hosts=request.hosts,
+            plan=request.plan,
+            table=request.rows[:RECORDED],
+            **({"rows": len(request.rows)} if len(request.rows) > RECORDED else {}),
+            **({} if second is None else {"second": second}),
+            **_covered(request),
+        )
+
+    def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
+        lines = [f"gate '{request.name}' was not approved: {request.text}"]
+        if problem is not None:
+            if not self._is_set_to_two(request.name):
+                lines.append(f"the change also falls under {', '.join(filter(self._is_set_to_two, request.gates))}")
+            return GateRefused("\n".join([*lines, f"this gate needs two persons: {problem.message}"]), problem.hint)
+        lines += self._ignored(request)
+        if is_interactive():
+            return GateRefused("\n".join(lines), "the change was not made; run the cell again to be asked again")
+        lines.append(f"plan: {request.plan}")
+        lists = "approvals" if request.name in GATES else "both own_gates and approvals"
+        add = f"add '{request.name}' to {lists} in the parameters"
+        hint = f"run with --approve {request.name} or --yes, or {add},"
+        if self.require_reason:
+            hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"
+        return GateRefused("\n".join(lines), f"{hint} if you accept the consequences")
+
+    def _ignored(self, request: GateRequest) -> Iterable[str]:
+        """Return why approvals that were given in advance do not count."""
+        if self.yes and self.require_reason:
+            yield "--yes does not count: the site requires a reason for each approval"
+        if answer := self.consent.answer(request):
+            yield f"{answer.how} does not count without --reason: the site requires a reason for each approval"
+        elif self.consent.differs(request):
+            yield f"the reviewed plan {self.consent.plan} showed another diff for this change: make a new plan"
+        elif self.consent.plan:
+            yield f"the reviewed plan {self.consent.plan} did not show these consequences: make a new plan"
+        for approval in self.approvals:
+            if approval.gate == request.name and (why := mismatch(approval, request)):
+                yield f"the approval in the parameters does not count: {why}"
+
+
+def _covered(request: GateRequest) -> dict[str, list[str]]:
+    _, *covered = request.gates
+    return {"covers": covered} if covered else {}
+
+
+def unsteady(subject: str) -> StepFailed:
+    """Return the error for a change whose plan or preconditions differed in each of `ROUNDS` rounds."""
+    return StepFailed(
+        f"{subject}: the state changed {ROUNDS} times between the plan and the change; the change was not made",
+        "wait until the cluster is steady, for instance until no task is restarting, then run it again",
+    )
+
+
+def mismatch(approval: ApprovalParameters, request: GateRequest, today: date | None = None) -> str | None:
+    """Return why an approval of this gate in the parameters does not cover the request; None if it does.
+
+    `today` is the date in UTC.
+    """
+    if approval.until is not None and (today or datetime.now(UTC).date()) > approval.until:
+        return f"it expired after {approval.until}"
+    if approval.hosts and (not request.hosts or set(request.hosts) - set(approval.hosts)):
+        others = [host for host in request.hosts if host not in approval.hosts]
+        return f"it covers {', '.join(approval.hosts)}, not {', '.join(others) or 'a change without hosts'}"
+    if approval.plan is not None and approval.plan != request.plan:
+        return f"it is for the plan {approval.plan[:12]}…, and this is {request.plan[:12]}…"
+    return None

@@ -1,0 +1,1 @@
+"""The way to a host: logins, connections, tunnels, framed scripts, streams and uploads. It knows no step."""

@@ -1,0 +1,252 @@
+"""Open SSH connections, directly or through gateways and proxies, with a named error for every failure.
+
+Only the `Login` determines how a host is reached. fabric reads no configuration: see `runbook/site/ssh_config.py`.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from functools import cache, partial
+from typing import Any
+
+import fabric
+import paramiko
+
+from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable
+from runbook.remote.ssh import channels
+from runbook.remote.ssh.identities import Authentication, SecondFactor
+from runbook.remote.ssh.known_hosts import HostKeyPolicy, KnownKeys, known_keys, place_for_key
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.proxy import ProxySocket
+from runbook.remote.ssh.transport import CERTIFICATE, RSA, Transport, new_transport
+
+FALSE_START = 5.0
+"""Seconds for which a failed connection to a gateway is not retried: other hosts behind it get the same error."""
+HANDSHAKES = 8
+"""Concurrent connections through a gateway: its sshd starts to refuse them at 10 (MaxStartups 10:30:100)."""
+OPENING = 64
+"""Maximum number of connections that this process opens at once; also the limit on hosts that it reads at once."""
+KEEPALIVE = 15
+"""Seconds between two keepalive messages."""
+
+_opening = threading.BoundedSemaphore(OPENING)
+_proxies = threading.BoundedSemaphore(HANDSHAKES)  # a ProxyCommand usually logs in to a gateway
+
+_HOST_KEY_TYPES = ("ssh-ed25519", *(f"ecdsa-sha2-nistp{bits}" for bits in (256, 384, 521)), *RSA, "ssh-dss")
+
+
+@cache
+def _config() -> fabric.Config:
+    """Return fabric's default configuration, without reading any configuration file."""
+    return fabric.Config(lazy=True, ssh_config=paramiko.SSHConfig())
+
+
+class _Connection(fabric.Connection):  # type: ignore[misc]  # fabric has no types
+    """A fabric connection that does not modify its configuration, which the threads of all hosts share.
+
+    fabric stores a value in the configuration if the class has no attribute of that name, which it finds out with
+    `dir` at each assignment. While fabric merges the value, other threads see an empty configuration.
+    """
+
+    __setattr__ = object.__setattr__
+    carrier: Gateway | ProxySocket | None = None
+    """The gateway or proxy that serves only this connection, and ends with it."""
+
+    def close(self) -> None:
+        super().close()
+        self.client.close()  # fabric leaves the thread of a transport that never opened
+        if self.carrier is not None:
+            self.carrier.close()
+
+
+def connect(login: Login, timeout: float, gateway: fabric.Connection | None = None) -> fabric.Connection:
+    """Open a connection to the host of `login` within `timeout` seconds.
+
+    `gateway` is an open connection to `login.gateway`. Without it, the connection opens the jump hosts of the login for
+    itself, and closes them when it is closed. Raises HostUnreachable or one of its subclasses.
+    """
+    known = known_keys(login)
+    authentication = Authentication(login, timeout)
+    options: dict[str, Any] = {
+        "transport_factory": partial(new_transport, certified=bool(known.signers)),
+        "timeout": timeout,
+        "banner_timeout": timeout,
+        "auth_timeout": timeout,
+        "channel_timeout": timeout,
+        "disabled_algorithms": {"keys": _unknown_types(known)},
+        "auth_strategy": authentication,
+    }
+    connection = _Connection(
+        login.address, user=login.user, port=login.port, config=_config(), gateway=False, connect_kwargs=options
+    )
+    connection.client.set_missing_host_key_policy(HostKeyPolicy(login, known))
+    opened = False
+    try:
+        if gateway is None and login.gateway is not None:
+            connection.carrier = own = Gateway(login.gateway)
+            gateway = own.connection(timeout)
+        connection.gateway = gateway or False
+        with _proxies if login.proxy else _opening:
+            if login.proxy is not None:
+                connection.carrier = connection.connect_kwargs["sock"] = ProxySocket(login.proxy)
+            connection.open()
+        connection.transport.set_keepalive(KEEPALIVE)
+        connection.transport.rest()
+        opened = True
+    except channels.BROKEN as error:
+        failure = _not_open(login, known, connection.client.get_transport(), error)
+        connection.close()
+        complaint = connection.carrier.complaint if isinstance(connection.carrier, ProxySocket) else ""
+        details = authentication.skipped + (f"; the ProxyCommand printed: {complaint}" if complaint else "")
+        raise type(failure)(failure.message + details, failure.hint) from error
+    finally:
+        if not opened:
+            connection.close()
+    return connection
+
+
+def _unknown_types(known: KnownKeys) -> list[str]:
+    """Return the host key types to disable, so that the host presents a key of a type that known_hosts contains.
+
+    Otherwise the host might present a valid key of another type, which would look like a changed key. If no key of the
+    host is known, no type is disabled.
+    """
+    acceptable = {name for kind in known.types for name in (RSA if kind in RSA else (kind,))}
+    return [name for name in _HOST_KEY_TYPES if name not in acceptable] if acceptable else []
+
+
+def _incompatible(login: Login, known: KnownKeys, error: Exception) -> HostUnreachable:
+    """Return the error for a server that has no algorithm in common with paramiko."""
+    if "host key" not in str(error):
+        return HostUnreachable(
+            f"{login}: the key exchange failed ({error})",
+            "compare `ssh -vv` with KexAlgorithms, Ciphers and MACs in the host's sshd_config",
+        )
+    message = f"{login} has no host key of a type that {login.known_hosts} contains ({', '.join(sorted(known.types))})"
+    if known.other_port:
+        return HostKeyUnknown(message, f"add its key to {place_for_key(login)}")
+    return HostKeyChanged(message, "compare the host's keys with those in known_hosts; a reinstalled host has new ones")
+
+
+def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error: Exception) -> HostUnreachable:
+    """Return the error for a connection that failed to open, by the stage: TCP, key exchange, or authentication."""
+    if isinstance(error, paramiko.ssh_exception.IncompatiblePeer):
+        return _incompatible(login, known, error)
+    if transport is None:
+        if isinstance(error, TimeoutError):
+            return HostUnreachable(
+                f"{login} did not answer: no TCP connection", "check the address, the network and the firewall"
+            )
+        return HostUnreachable(
+            f"{login} cannot be reached: {reason_of(error)}", "check the address and the network, and that sshd runs"
+        )
+    reason = transport.farewell or reason_of(error)
+    if not transport.initial_kex_done:
+        return HostUnreachable(
+            f"{login} cannot be reached: {reason}, after the TCP connection was open and before the end of the key "
+            "exchange",
+            "check that sshd listens at this port, and its limits (MaxStartups, hosts.deny, fail2ban) on the host",
+        )
+    if isinstance(error, TimeoutError):
+        reason = "no answer in time"
+    cause, hint = _refusal(login, transport, error)
+    message = f"{login} refused the login: {cause or reason}"
+    if banner := transport.get_banner():
+        message += f"; it printed: {banner.decode('utf-8', 'backslashreplace').strip()}"
+    return AuthenticationRefused(message, hint)
+
+
+def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str, str]:
+    """Return the cause of a refused login (empty if unknown) and the hint."""
+    key = getattr(transport.auth_handler, "private_key", None)
+    if isinstance(error, SecondFactor):
+        return (
+            f"its sshd accepted the key, and also requires {' or '.join(error.methods)}",
+            "allow `AuthenticationMethods publickey` for this user in the host's sshd_config",
+        )
+    if isinstance(error, paramiko.BadAuthenticationType):
+        return (
+            f"its sshd allows {', '.join(error.allowed_types)} and no public key",
+            "set `PubkeyAuthentication yes` in the host's sshd_config",
+        )
+    if key is not None and (refusal := _unsupported_key(transport, key)):
+        return refusal
+    if not transport.is_active():
+        return (
+            f"its sshd ended the connection during the authentication ({transport.farewell or 'without a reason'})",
+            f"check whether PAM denies the account (`chage -l {login.user}`, /etc/nologin, access.conf) and what "
+            "`journalctl -u sshd` shows on the host; if ssh-agent offers many keys, set ssh.key",
+        )
+    if key is None and not isinstance(error, paramiko.AuthenticationException):
+        return (
+            "no key to offer: ssh.key is not set, ssh-agent has none, and ~/.ssh has no id_* file",
+            "set ssh.key, or load a key into ssh-agent (`ssh-add`)",
+        )
+    return "", (
+        "check ssh.user and ssh.key, and on the host the user's authorized_keys (its mode, and those of ~ and ~/.ssh), "
+        "AllowUsers, the account (`chage -l`) and its shell; `journalctl -u sshd` names the reason"
+    )
+
+
+def _unsupported_key(transport: Transport, key: paramiko.PKey) -> tuple[str, str] | None:
+    """Return cause and hint if the server supports no signature that the key can make, otherwise None."""
+    kind, ed25519 = key.get_name(), "use an Ed25519 key: `ssh-keygen -t ed25519`, add its .pub to authorized_keys"
+    offered = {name for name in transport.preferred_pubkeys if name in (RSA if kind in RSA else (kind,))}
+    if kind.endswith(CERTIFICATE):
+        return None
+    if transport.signatures and not offered & set(transport.signatures):
+        names = ", ".join(transport.signatures)
+        return f"its sshd supports no {kind} key (it supports {names})", f"{ed25519}, and set ssh.key to it"
+    return None
+
+
+def reason_of(error: Exception) -> str:
+    """Return the text of an error. If a connection failed at several addresses, join their distinct errors."""
+    if isinstance(error, paramiko.ssh_exception.NoValidConnectionsError):
+        return "; ".join(sorted({getattr(cause, "strerror", None) or str(cause) for cause in error.errors.values()}))
+    return str(error) or type(error).__name__
+
+
+class Gateway:
+    """The connection to a jump host, shared by all hosts behind it."""
+
+    def __init__(self, login: Login) -> None:
+        self._login = login
+        self._opening = threading.Lock()
+        self._connection: fabric.Connection | None = None
+        self._refusal: HostUnreachable | None = None
+        self._refused = 0.0
+        self._handshakes = threading.BoundedSemaphore(HANDSHAKES)
+
+    def connect(self, login: Login, timeout: float) -> fabric.Connection:
+        """Open a connection to a host behind the gateway. Raises the same errors as the function `connect`."""
+        with self._handshakes:
+            return connect(login, timeout, self.connection(timeout))
+
+    def connection(self, timeout: float) -> fabric.Connection:
+        """Return the connection to the gateway, and open it if necessary.
+
+        Raises the same errors as the function `connect`, with messages that begin with `gateway`.
+        """
+        with self._opening:
+            if self._connection is not None and self._connection.is_connected:
+                return self._connection
+            if self._refusal is not None and time.monotonic() - self._refused < FALSE_START:
+                raise type(self._refusal)(self._refusal.message, self._refusal.hint)
+            if self._connection is not None:
+                self._connection.close()  # with the jump hosts before it
+            try:
+                self._connection = connect(self._login, timeout)
+            except HostUnreachable as error:
+                self._refused = time.monotonic()
+                self._refusal = type(error)(f"gateway {error.message.removeprefix('gateway ')}", error.hint)
+                raise self._refusal from error
+            return self._connection
+
+    def close(self) -> None:
+        """Close the connection, if it is open."""
+        with self._opening:
+            if self._connection is not None:
+                self._connection.close()
+                self._connection = None

@@ -1,0 +1,171 @@
+"""The keys and certificates that a login offers, from files and from ssh-agent.
+
+Sources: pubkey_prepare in OpenSSH's sshconnect2.c for the order; PROTOCOL.key and PROTOCOL.certkeys for the formats.
+"""
+
+from __future__ import annotations
+
+import base64
+import copy
+import os
+import socket
+from collections.abc import Iterator, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+
+import paramiko
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from paramiko.agent import AgentKey, AgentSSH
+from paramiko.pkey import PublicBlob
+
+from runbook.errors import AuthenticationRefused
+from runbook.paths import read_regular
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.transport import CERTIFICATE, LONGEST_KEY, private_key
+
+DEFAULT_KEYS = ("id_rsa", "id_ecdsa", "id_ed25519")
+"""The files in ~/.ssh that are tried if no key is named."""
+_MAGIC = b"openssh-key-v1\0"
+
+
+class SecondFactor(paramiko.AuthenticationException):
+    """The server accepted a key, and requires one of `methods` as well."""
+
+    def __init__(self, methods: Sequence[str]) -> None:
+        super().__init__("a second factor is required")
+        self.methods = methods
+
+
+class Authentication:
+    """Logs in with the keys of a login; an `auth_strategy` for paramiko's client.
+
+    A named key is taken from ssh-agent if it is there, so it needs no passphrase, and the agent's other keys do not use
+    up the attempts that sshd allows (MaxAuthTries). Raises AuthenticationRefused, before any connection is opened, if
+    `login.key` is not the file of a key.
+    """
+
+    def __init__(self, login: Login, timeout: float) -> None:
+        self._login = login
+        self._timeout = timeout
+        self._unusable: list[AuthenticationRefused] = []
+        if login.key is not None and _public_key(login.key) is None:
+            self._private_key(login.key)
+
+    def authenticate(self, transport: paramiko.Transport) -> None:
+        """Offer one key after another. Raises paramiko's error for the last, or AuthenticationRefused without a key."""
+        refusal: paramiko.SSHException | None = None
+        with closing(_Agent(self._login.agent, self._timeout)) as agent:
+            for key in self._keys(agent.get_keys()):
+                try:
+                    further = transport.auth_publickey(self._login.user, key)
+                except paramiko.AuthenticationException as error:
+                    refusal = error
+                else:
+                    if not further:
+                        return
+                    refusal = SecondFactor(further)
+                if not transport.is_active():
+                    break
+        if refusal is None and self._unusable:
+            raise self._unusable[0]
+        raise refusal or paramiko.SSHException("no key to offer")
+
+    @property
+    def skipped(self) -> str:
+        """Why keys could not be offered, as an addition to the message of a refused login."""
+        return "".join(f"; {error.message}" for error in self._unusable)
+
+    def _keys(self, held: Sequence[AgentKey]) -> Iterator[paramiko.PKey]:
+        """Yield the named keys that the agent holds, then its other keys, then the keys from files."""
+        login = self._login
+        named = (login.key,) if login.key else login.identity_files
+        files = named or tuple(Path.home() / ".ssh" / name for name in DEFAULT_KEYS)
+        public = {path: _public_key(path) for path in files}
+        beside = (Path(f"{str(path).removesuffix('.pub')}-cert.pub") for path in files)
+        certificates = list(filter(None, map(self._certificate, (*login.certificate_files, *beside))))
+        in_agent = {_plain(key.blob) for key in held}
+
+        keys = [key for blob in public.values() for key in held if blob and _plain(key.blob) == blob]
+        if login.key is None and not login.identities_only:
+            keys += [key for key in held if _plain(key.blob) not in public.values()]
+        for key in keys:
+            yield from _with_certificates(key, certificates)
+        for path in files:
+            if (public[path] and public[path] in in_agent) or not (named or os.path.exists(path)):
+                continue
+            try:
+                loaded = self._private_key(path)
+            except AuthenticationRefused as error:
+                self._unusable.append(error)
+            else:
+                yield from _with_certificates(loaded, certificates)
+
+    def _private_key(self, path: Path) -> paramiko.PKey:
+        return private_key(path, self._login.passphrase() if self._login.passphrase else None)
+
+    def _certificate(self, path: Path) -> PublicBlob | None:
+        try:
+            return PublicBlob.from_string(read_regular(path, LONGEST_KEY).decode())
+        except (OSError, ValueError) as error:
+            if path in self._login.certificate_files or not isinstance(error, FileNotFoundError):
+                reason = getattr(error, "strerror", None) or "not a certificate"
+                message = f"the certificate {path} cannot be read: {reason}"
+                self._unusable.append(AuthenticationRefused(message, "correct CertificateFile, or renew the file"))
+            return None
+
+
+class _Agent(AgentSSH):
+    """The agent at a socket, or at $SSH_AUTH_SOCK. One that does not answer has no keys, as for OpenSSH."""
+
+    def __init__(self, path: str | None, timeout: float) -> None:
+        super().__init__()
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket.settimeout(timeout / 2)
+        if path := os.environ.get("SSH_AUTH_SOCK") if path is None else path:
+            with suppress(OSError, paramiko.SSHException):
+                self._socket.connect(path)
+                self._connect(self._socket)  # type: ignore[attr-defined]  # missing in its types
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+def _with_certificates(key: paramiko.PKey, certificates: Sequence[PublicBlob]) -> Iterator[paramiko.PKey]:
+    """Yield a key with each of its certificates, then without one."""
+    if isinstance(key, AgentKey) and key.name.endswith(CERTIFICATE):
+        # Otherwise paramiko sends the plain key under the type of the certificate.
+        key.inner_key = None  # type: ignore[attr-defined]
+        yield key
+        return
+    for certificate in (*(item for item in certificates if _plain(item.key_blob) == key.asbytes()), None):
+        offered = AgentKey(key.agent, key.blob) if isinstance(key, AgentKey) else copy.copy(key)
+        offered.public_blob = certificate
+        yield offered
+
+
+def _plain(blob: bytes) -> bytes:
+    """Return the key that a certificate certifies; for anything else, `blob` itself."""
+    kind = paramiko.Message(blob).get_binary()
+    if kind.endswith(CERTIFICATE.encode()):
+        with suppress(ValueError, UnsupportedAlgorithm):
+            key = serialization.load_ssh_public_key(kind + b" " + base64.b64encode(blob))
+            line = key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH)
+            return base64.b64decode(line.split()[1])
+    return blob
+
+
+def _public_key(path: Path) -> bytes | None:
+    """Return the public half of a key without its passphrase: from the file itself, or from the .pub beside it."""
+    for candidate in (path, Path(f"{path}.pub")):
+        with suppress(OSError, ValueError):
+            text = read_regular(candidate, LONGEST_KEY).decode().strip()
+            if not text.startswith("-----BEGIN"):
+                return _plain(PublicBlob.from_string(text).key_blob)
+            if text.startswith("-----BEGIN OPENSSH"):
+                message = paramiko.Message(base64.b64decode("".join(text.splitlines()[1:-1])).removeprefix(_MAGIC))
+                for _ in ("cipher", "key derivation", "its options"):
+                    message.get_binary()
+                message.get_int()  # the number of keys, always 1
+                return message.get_binary()
+    return None

@@ -1,0 +1,245 @@
+"""Open TCP connections to the services of a cluster: directly, or through SSH (`ssh.tunnel`).
+
+No other module does so. Clients call `open_connection`: they know only addresses, and get further ones from redirects
+and znodes. So the process has one table of routes, as a machine has, into which `use` enters the hosts of a site.
+
+A connection through SSH is opened by the first of these SSH servers that is able and allowed to:
+
+1. the host of the service, so that the traffic is encrypted all the way and no firewall is in between;
+2. another host behind the same gateway, because a service can outlive the sshd of its host;
+3. the gateway.
+
+A refused connection is evidence that a service is stopped. A broken tunnel is not: it raises TunnelFailed.
+SSH is never replaced by a direct connection: in the network of this machine, the address may be another cluster's.
+"""
+
+from __future__ import annotations
+
+import atexit
+import socket
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import islice
+
+from runbook.errors import ForwardingForbidden, TunnelFailed
+from runbook.remote.ssh.connection import Gateway, connect
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.tunnel import Tunnel
+from runbook.site import HostParameters, Site
+
+NEIGHBOURS = 2
+"""How many other hosts are tried. Each one that is down costs the time limit of a login."""
+
+Opener = Callable[[str, int, float], socket.socket]
+"""A function like `open_connection`."""
+
+
+def use(site: Site) -> None:
+    """Reach the hosts of `site` as its parameters describe, from now on and in all threads.
+
+    Each section, `Hosts.of`, the lock and the clients' `of(site)` call this. An address that no site names, such as
+    the host name in a redirect, is reached through SSH if a host of the site that was used last is.
+    """
+    _table.use(site)
+
+
+def forget() -> None:
+    """Close all tunnels, and connect directly until the next `use`."""
+    _table.clear()
+
+
+def open_connection(address: str, port: int, timeout: float) -> socket.socket:
+    """Return a socket that is connected to a service; `timeout` is its time limit in seconds, for connecting as well.
+
+    Raises OSError as `socket.create_connection` does, whichever the route. Raises TunnelFailed if the route is SSH and
+    nothing was learnt about the service.
+    """
+    return _open(_table.sites, address, port, timeout)
+
+
+def pinned() -> Opener:
+    """Return `open_connection` with the routes of this moment, for a client that connects again later.
+
+    Two sites behind different gateways can have the same addresses. A client of one must not follow `use` to the other.
+    """
+    return partial(_open, _table.sites)
+
+
+def open_on_loopback(host: HostParameters, port: int, timeout: float) -> socket.socket:
+    """Return a socket to a port of a host's own loopback address, through SSH. Raises OSError and TunnelFailed."""
+    return _table.tunnel(host).open("127.0.0.1", port, timeout)
+
+
+def open_from_outside(host: HostParameters, port: int, timeout: float) -> socket.socket:
+    """Like `open_connection`, for a host that may be switched off: its own SSH server is not asked.
+
+    Raises OSError if this machine, another host or the gateway tried and failed, and TunnelFailed if none tried.
+    """
+    if not is_tunnelled(host):
+        return _directly(host.address, port, timeout)
+    return open_from_neighbour(host, port, timeout)
+
+
+def open_from_neighbour(host: HostParameters, port: int, timeout: float) -> socket.socket:
+    """Return a socket that another host, or the gateway, has connected to a port. Raises OSError and TunnelFailed."""
+    failures = []
+    for tunnel in _table.detours(host, _table.sites):
+        try:
+            return tunnel.open(host.address, port, timeout)
+        except TunnelFailed as error:
+            failures.append(error)
+    if not failures:
+        hint = "name its jump host in ssh.gateway or ProxyJump, or set `ssh.tunnel: always` for another host"
+        raise TunnelFailed(f"no other host is reached through SSH, from which to try {host.address}", hint)
+    causes = "; ".join(failure.message for failure in failures)
+    raise type(failures[0])(f"no tunnel to {host.address}:{port}: {causes}", failures[0].hint)
+
+
+def open_from_gateway(gateway: Login, address: str, port: int, timeout: float) -> socket.socket:
+    """Return a socket that a jump host has connected to a port. Raises OSError and TunnelFailed."""
+    return _table.through(gateway).open(address, port, timeout)
+
+
+def is_tunnelled(host: HostParameters) -> bool:
+    """Return whether the parameters route the services of a host through SSH."""
+    return host.ssh.tunnel == "always" or (host.ssh.tunnel == "auto" and not Login.of(host).is_direct)
+
+
+def neighbours(host: HostParameters) -> list[HostParameters]:
+    """Return a few other hosts that are reached through SSH, behind the same gateway as `host`."""
+    return _table.neighbours(host, _table.sites)
+
+
+def through_ssh(address: str) -> bool:
+    """Return whether connections to an address go through SSH. They then prove nothing about a firewall."""
+    return _table.entrance(address, _table.sites) is not None
+
+
+def route_note(address: str) -> str:
+    """Return ` (through SSH)` or nothing, for evidence that would otherwise suggest a route from this machine."""
+    return " (through SSH)" if through_ssh(address) else ""
+
+
+def _open(sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
+    is_named_since = address not in sites.hosts and address in _table.sites.hosts
+    if sites.last is None or is_named_since:
+        sites = _table.sites
+    host = _table.entrance(address, sites)
+    if host is None:
+        return _directly(address, port, timeout)
+    return _through_ssh(host, sites, address, port, timeout)
+
+
+def _directly(address: str, port: int, timeout: float) -> socket.socket:
+    connection = socket.create_connection((address, port), timeout)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
+
+
+def _through_ssh(host: HostParameters, sites: _Sites, address: str, port: int, timeout: float) -> socket.socket:
+    """Connect from `host` or, if its SSH server does not try, from the next one that does."""
+    try:
+        return _table.tunnel(host).open(address, port, timeout)
+    except TunnelFailed as error:
+        failure = error
+    forbidden = isinstance(failure, ForwardingForbidden)
+    causes = [failure.message]
+    for tunnel in _table.detours(host, sites):
+        try:
+            return tunnel.open(address, port, timeout)
+        except TunnelFailed as error:
+            if forbidden:
+                causes.append(error.message)
+        except OSError as error:
+            # While the host itself cannot be asked, a refusal may as well be that of a firewall in between.
+            if forbidden and isinstance(error, ConnectionRefusedError):
+                raise
+            causes.append(error.strerror or str(error))
+            break
+    raise type(failure)(f"no tunnel to {address}:{port}: {'; '.join(causes)}", failure.hint)
+
+
+@dataclass(frozen=True)
+class _Sites:
+    """The site that was used `last`, and for each address the host and the last site that named it."""
+
+    last: Site | None = None
+    hosts: Mapping[str, tuple[HostParameters, Site]] = field(default_factory=dict)
+
+
+class _Table:
+    """The hosts of all sites that this process uses, by address, and the SSH connections to them."""
+
+    def __init__(self) -> None:
+        self.sites = _Sites()
+        self._changing = threading.RLock()
+        self._tunnels: dict[tuple[str, Login], Tunnel] = {}
+        self._gateways: dict[Login, Gateway] = {}
+
+    def use(self, site: Site) -> None:
+        with self._changing:
+            if site is not self.sites.last:
+                hosts = {host.address: (host, site) for host in site.hosts}
+                self.sites = _Sites(site, {**self.sites.hosts, **hosts})
+
+    def close(self) -> None:
+        with self._changing:
+            for tunnel in self._tunnels.values():
+                tunnel.close()
+            for gateway in self._gateways.values():
+                gateway.close()
+
+    def clear(self) -> None:
+        with self._changing:
+            self.close()
+            self.sites, self._tunnels, self._gateways = _Sites(), {}, {}
+
+    def entrance(self, address: str, sites: _Sites) -> HostParameters | None:
+        """Return the host whose SSH server is asked first for a connection to `address`; None for a direct route."""
+        with self._changing:
+            if address in sites.hosts:
+                host, _ = sites.hosts[address]
+                return host if is_tunnelled(host) else None
+            return next(iter(self._tunnelled(sites.last)), None)
+
+    def tunnel(self, host: HostParameters) -> Tunnel:
+        login = Login.of(host)
+        with self._changing:
+            log_in = partial(self._gateway(login.gateway).connect if login.gateway else connect, login)
+            return self._tunnels.setdefault((host.name, login), Tunnel(host.name, log_in))
+
+    def detours(self, host: HostParameters, sites: _Sites) -> list[Tunnel]:
+        """Return the tunnels that can replace that of a host: those of its neighbours, then that of its gateway."""
+        via = Login.of(host).gateway
+        with self._changing:
+            tunnels = [self.tunnel(other) for other in self.neighbours(host, sites)]
+            if via is not None:
+                tunnels.append(self.through(via))
+            return tunnels
+
+    def through(self, gateway: Login) -> Tunnel:
+        name = f"the gateway {gateway.address}"
+        with self._changing:
+            return self._tunnels.setdefault((name, gateway), Tunnel(name, self._gateway(gateway).connection))
+
+    def neighbours(self, host: HostParameters, sites: _Sites) -> list[HostParameters]:
+        _, site = sites.hosts.get(host.address, (host, sites.last))
+        via = Login.of(host).gateway
+        with self._changing:
+            others = (other for other in self._tunnelled(site) if other.address != host.address)
+            return list(islice((other for other in others if Login.of(other).gateway == via), NEIGHBOURS))
+
+    def _tunnelled(self, site: Site | None) -> list[HostParameters]:
+        """Return the hosts of a site that are reached through SSH, those with an open tunnel first."""
+        connected = {name for (name, _), tunnel in self._tunnels.items() if tunnel.is_open}
+        hosts = filter(is_tunnelled, site.hosts if site else ())
+        return sorted(hosts, key=lambda host: host.name not in connected)
+
+    def _gateway(self, login: Login) -> Gateway:
+        return self._gateways.setdefault(login, Gateway(login))
+
+
+_table = _Table()
+atexit.register(_table.close)  # the routes stay: a thread that still runs must not connect directly

@@ -1,0 +1,468 @@
+"""One host over SSH: a connection that is kept open, framed scripts on standard input, and uploads."""
+
+from __future__ import annotations
+
+import codecs
+import re
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+
+import fabric
+import paramiko
+
+from runbook._released import released_names
+from runbook.errors import (
+    BecomeFailed,
+    HostTimeout,
+    HostUnreachable,
+    LoginShellFailed,
+    RunbookError,
+    StepFailed,
+)
+from runbook.events import emit_progress
+from runbook.remote.ssh import channels
+from runbook.remote.ssh.connection import Gateway, connect, reason_of
+from runbook.remote.ssh.heartbeat import BEAT, Watchdog
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.shell import Piece, Transcript, TranscriptReader, compose, new_marker, quote
+from runbook.remote.ssh.state_directory import Upload, state_path
+from runbook.remote.ssh.sudo import SUDO, SUDO_REFUSED, sudo_hint
+from runbook.remote.ssh.uploads import Progress, artifact_size, send
+from runbook.secrets import mask
+from runbook.wording import plural
+
+CONNECT_TIMEOUT = 15.0
+"""Seconds that opening a connection may take, including retries."""
+SHORTEST_RETRY = 1.0
+"""Seconds that must be left for another attempt. A shorter one would time out, and hide why the earlier ones failed."""
+EOF_GRACE = 2.0
+"""Seconds to wait for more output after the exit status has arrived.
+
+After that the output counts as complete, even if its end has not arrived.
+"""
+
+# A script whose connection broke, or whose deadline passed, may still run when the next one starts. Scripts that change
+# something therefore wait for each other, with a lock that is released when the process that holds it ends.
+_EXCLUSIVE = """\
+mkdir -p {state} && exec 9>>{lock} || exit 1
+flock -w {seconds} 9 || {{ echo "process $(cat {lock}) holds {lock}" >&2; exit {busy}; }}
+echo $$ >{lock}
+"""
+BUSY = 98
+"""The exit status of a script that did not get the lock in time."""
+
+
+def exclusive_prologue(seconds: int) -> str:
+    """Return the sh text that waits until no other exclusive script runs on the host.
+
+    After `seconds` without the lock, the script exits with status BUSY.
+    """
+    return _EXCLUSIVE.format(state=state_path(), lock=state_path("lock"), seconds=seconds, busy=BUSY)
+
+
+class _Interrupted(RunbookError):
+    """A script did not run to its end. `transcript` shows how far it got."""
+
+    def __init__(self, message: str, hint: str | None, transcript: Transcript) -> None:
+        super().__init__(message, hint)
+        self.transcript = transcript
+
+
+class ConnectionLost(_Interrupted, HostUnreachable):
+    """The connection broke while a script ran."""
+
+
+class DeadlinePassed(_Interrupted, HostTimeout):
+    """The deadline passed while a script ran."""
+
+
+class ShellBroken(_Interrupted, StepFailed):
+    """The shell of the host did not run a script as a POSIX shell must."""
+
+
+class SshSession:
+    """The connection to one host. Calls from several threads wait for each other."""
+
+    def __init__(self, name: str, login: Login, gateway: Gateway | None = None) -> None:
+        self.name = name
+        self.login = login
+        self._gateway = gateway
+        self._turn = threading.RLock()
+        self._connection: fabric.Connection | None = None
+        self._reached = False
+
+    def without_sudo(self) -> SshSession:
+        """Return a new session to this host whose scripts run as the login's user. The caller closes it."""
+        return SshSession(self.name, replace(self.login, become=False), self._gateway)
+
+    # the connection
+
+    def connect(self, deadline: float | None = None) -> None:
+        """Open the connection unless it is already open. `deadline` is a value of `time.monotonic()`.
+
+        Raises HostUnreachable or one of its subclasses. Raises TimeoutError if the connection opened only after the
+        deadline: the timer of `_limited` cannot close a connection that does not exist yet.
+        """
+        patience = CONNECT_TIMEOUT if deadline is None else min(CONNECT_TIMEOUT, _left(deadline))
+        limit = time.monotonic() + patience
+        with self._turn:
+            if self._is_connected:
+                return
+            try:
+                self._connection = self._connected(_left(limit))
+            except HostUnreachable as error:
+                self._connection = self._retried(error, limit)
+            self._reached = True
+            if deadline is not None and time.monotonic() >= deadline:
+                raise TimeoutError
+
+    def _retried(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
+        """Try again after the first attempt failed, unless the cause is permanent. Raises the last attempt's error."""
+        import tenacity  # imports tornado and asyncio
+
+        # If the host was reachable before, its sshd may be restarting: retry until the time is up, not just twice.
+        stop = tenacity.stop_before_delay(limit - time.monotonic() - SHORTEST_RETRY)
+        for attempt in tenacity.Retrying(
+            retry=tenacity.retry_if_exception(lambda error: type(error) is HostUnreachable),
+            stop=stop if self._reached else tenacity.stop_after_attempt(3) | stop,
+            wait=tenacity.wait_random(0.1, 1.0),
+            reraise=True,
+        ):
+            with attempt:
+                if attempt.retry_state.attempt_number == 1:
+                    raise failure
+                connection = self._connected(_left(limit))
+        return connection
+
+    def _connected(self, timeout: float) -> fabric.Connection:
+        return self._gateway.connect(self.login, timeout) if self._gateway else connect(self.login, timeout)
+
+    @property
+    def _is_connected(self) -> bool:
+        return self._connection is not None and self._connection.is_connected
+
+    @property
+    def _transport(self) -> paramiko.Transport:
+        assert self._connection is not None
+        transport: paramiko.Transport = self._connection.transport
+        return transport
+
+    @property
+    def host_key(self) -> paramiko.PKey:
+        """The key with which the host proved its identity. The connection must be open."""
+        return self._transport.get_remote_server_key()
+
+    def close(self) -> None:
+        """Close the connection, if it is open."""
+        with self._turn:
+            if self._connection is not None:
+                self._connection.close()
+                self._connection = None
+
+    # scripts
+
+    def execute(
+        self,
+        pieces: Iterable[Piece],
+        deadline: float,
+        on_mark: Callable[[str, str], None] | None = None,
+        *,
+        environment: str = "",
+        exclusive: bool = False,
+    ) -> Transcript:
+        """Run `pieces` in one execution of /bin/sh, and return their output.
+
+        deadline: a value of `time.monotonic()`. It moves with each heartbeat of the script (`heartbeat.py`).
+        on_mark: called with `begin` or `end` and the key of a piece, while the script runs.
+        environment: sh text before the pieces.
+        exclusive: first wait until no other exclusive script runs on the host.
+
+        The transcript has a frame with an exit status for each piece that ran. Raises HostUnreachable or one of its
+        subclasses, such as ConnectionLost and DeadlinePassed; BecomeFailed if sudo refuses; and ShellBroken if the
+        host's shell does not run the script as a POSIX shell must.
+        """
+        pieces = list(pieces)
+        marker = new_marker()
+        if exclusive:
+            environment += exclusive_prologue(max(1, int(_left(deadline)) - 2))
+        script = compose(pieces, marker, environment)
+        reader = TranscriptReader(marker, on_mark)
+        with self._turn, self._limited(deadline, reader) as watchdog:
+
+            def on_beat() -> None:
+                watchdog.renew()
+                emit_progress("the script makes progress", host=self.name)
+
+            status = self._converse(self._channel(deadline), script, reader, on_beat)
+        transcript = reader.close()
+        if not transcript.done or transcript.broken or transcript.lacking(pieces):
+            raise self.broken_off(status, transcript)
+        return transcript
+
+    def start(self, script: str, deadline: float) -> paramiko.Channel:
+        """Start /bin/sh as root, send it `script`, and return the channel, which the caller reads and closes.
+
+        Its standard input stays open. Other calls do not wait for it. Raises HostUnreachable or one of its subclasses.
+        """
+        with self._turn, self._limited(deadline, TranscriptReader("")):
+            channel = self._channel(deadline)
+            try:
+                self._send_script(channel, script)
+            except BaseException:
+                channels.close(channel)
+                raise
+            return channel
+
+    @contextmanager
+    def _limited(self, deadline: float, reader: TranscriptReader) -> Iterator[Watchdog]:
+        """Close the connection at the deadline, which ends any call that hangs.
+
+        Raises DeadlinePassed, or ConnectionLost if the connection broke before the deadline.
+        """
+        if time.monotonic() >= deadline:
+            raise self._timed_out(reader.close())
+
+        def end() -> None:
+            if (connection := self._connection) is not None and connection.is_connected:
+                connection.transport.close()
+
+        with Watchdog(deadline, end) as watchdog:
+            try:
+                yield watchdog
+            except channels.BROKEN as error:
+                late = watchdog.expired
+                self.close()
+                transcript = reader.close()
+                raise (self._timed_out(transcript) if late else self._lost(reason_of(error), transcript)) from error
+
+    def _channel(self, deadline: float) -> paramiko.Channel:
+        """Open a channel. If the open connection turns out to be dead, reconnect: nothing was sent yet."""
+        if self._is_connected:
+            try:
+                return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(deadline)))
+            except channels.BROKEN:
+                self.close()
+        self.connect(deadline)
+        try:
+            return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(deadline)))
+        except paramiko.ChannelException as error:
+            raise self._no_shell(f"sshd opened no session ({error.text})") from error
+
+    def _converse(
+        self, channel: paramiko.Channel, script: str, reader: TranscriptReader, on_beat: Callable[[], None]
+    ) -> int:
+        """Send the script, read its output, and return its exit status.
+
+        Raises EOFError if the channel closed before the exit status and all of the output had arrived.
+        """
+        try:
+            if self._send_script(channel, script):
+                channel.shutdown_write()
+            _drain(channel, reader, on_beat)
+            if not channel.exit_status_ready() or (status := channel.recv_exit_status()) == -1:
+                raise EOFError("it ended without an exit status")
+            # sshd may send the exit status before the last of the output.
+            if channel.closed and not channel.eof_received and not reader.done:
+                raise EOFError("it ended before all of the output had arrived")
+            return status & 0xFF
+        finally:
+            channels.close(channel)
+
+    def _send_script(self, channel: paramiko.Channel, script: str) -> bool:
+        """Start the shell, and return whether it took all of the script."""
+        if self.login.become:
+            password = self.login.become_password().reveal() if self.login.become_password else ""
+            self._start(channel, SUDO)
+            script = f"{password}\n{script}"
+        else:
+            self._start(channel, "/bin/sh -s")
+        try:
+            channel.sendall(script.encode())
+        except OSError:
+            if not channel.exit_status_ready() and not channel.closed:
+                raise
+            return False  # the program ended early (sudo refused); its output names the reason
+        return True
+
+    def _start(self, channel: paramiko.Channel, command: str) -> None:
+        """Start a command. Raises LoginShellFailed if sshd refuses to run one for this login."""
+        try:
+            channel.exec_command(command)
+        except paramiko.SSHException as error:
+            if not self._transport.is_active():
+                raise
+            raise self._no_shell("sshd refused to run a command") from error
+
+    # uploads
+
+    def upload(self, upload: Upload, deadline: float, on_progress: Progress | None = None) -> str:
+        """Send a local file to the host by SFTP, resuming an interrupted upload, and return its path on the host.
+
+        The file arrives in the home directory of the login's user; the script that `placing` returns moves it to its
+        final path as root. Raises DeadlinePassed, ConnectionLost, and StepFailed if the local file does not have the
+        expected hash or the host cannot store it.
+
+        `deadline` bounds silence: it moves whenever bytes were sent, so the call may return long after it.
+        """
+        total = artifact_size(upload)
+        with self._turn, self._limited(deadline, TranscriptReader("")) as watchdog:
+
+            def progress(done: int, total: int) -> None:
+                watchdog.renew()
+                if on_progress:
+                    on_progress(done, total)
+
+            self.connect(deadline)
+            try:
+                with self._open_sftp() as sftp:
+                    return self._send(sftp, upload, total, deadline, progress)
+            except paramiko.SFTPError as error:
+                raise StepFailed(
+                    f"{self.name}: its SFTP server sent an invalid response ({error})",
+                    f"silence the shell profile of {self.login.user} (such as ~/.bashrc) in non-interactive sessions",
+                ) from error
+
+    @contextmanager
+    def _open_sftp(self) -> Iterator[paramiko.SFTPClient]:
+        try:
+            sftp = self._transport.open_sftp_client()
+        except paramiko.SSHException as error:
+            if not self._is_connected:
+                raise
+            raise StepFailed(f"{self.name} offers no SFTP ({error})", "enable `Subsystem sftp` in sshd") from error
+        assert sftp is not None
+        try:
+            yield sftp
+        finally:
+            channels.close(sftp.sock)
+
+    def _send(
+        self, sftp: paramiko.SFTPClient, upload: Upload, total: int, deadline: float, on_progress: Progress | None
+    ) -> str:
+        try:
+            return send(sftp, upload, total, lambda path: self._sha256_of(path, deadline), on_progress)
+        except OSError as error:
+            channel = sftp.get_channel()
+            if isinstance(error, ConnectionError | TimeoutError) or channel is None or channel.closed:
+                raise
+            raise StepFailed(
+                f"{self.name}: {upload.local.name} cannot be stored in ~/.cache/runbook: {error}",
+                f"check disk space and permissions in the home of {self.login.user}",
+            ) from error
+
+    def _sha256_of(self, path: str, deadline: float) -> str:
+        frame = self.execute([Piece("0", f"sha256sum < {quote(path)}")], deadline).frames["0"]
+        return frame.out.partition(" ")[0]
+
+    # errors
+
+    def broken_off(self, status: int, transcript: Transcript) -> RunbookError:
+        """Return the error for a script that ended with exit status `status` but did not run completely."""
+        noise = mask(transcript.noise.strip())
+        if status == BUSY:
+            return HostTimeout(
+                f"{self.name}: another script of the runbook is still running there: {noise}",
+                "wait until it ends, or find out on the host what it waits for (ps -ef --forest), then run again",
+            )
+        if transcript.pid is None:
+            if self.login.become and (status == SUDO_REFUSED or re.search(r"\bsudo\b|Sorry, user", noise)):
+                hint = sudo_hint(self.login, noise)
+                return BecomeFailed(f"{self.name}: sudo refused {self.login.user}: {noise}", hint)
+            return self._no_shell(f"the login's command ended with exit status {status}", noise)
+        if transcript.frames and status > 128 and not transcript.broken:
+            return self._lost(f"the script's shell was ended by signal {status & 127}", transcript)
+        place = f"after {_completed(transcript)}"
+        if unfinished := [(key, frame) for key, frame in transcript.frames.items() if frame.status is None]:
+            key, frame = unfinished[0]
+            place += f", in '{key}'"
+            noise = "\n".join(filter(None, (mask((frame.out + frame.err).strip()), noise)))
+        cause = f"the frame {transcript.broken} is out of order" if transcript.broken else f"exit status {status}"
+        shell = f"bash {transcript.shell}" if transcript.shell else "not bash, or it did not start"
+        return ShellBroken(
+            f"{self.name}: the host's shell did something unexpected {place}: {cause}; its output: {noise or 'none'}",
+            f"/bin/sh there is {shell}: check that it is a POSIX shell (`/bin/sh --version`, `ls -l /bin/sh`) and that "
+            "nothing ended it (ulimit, out of memory: dmesg)",
+            transcript,
+        )
+
+    def _no_shell(self, cause: str, output: str = "") -> LoginShellFailed:
+        """Return the error for a login that sshd accepted without starting `/bin/sh -s`."""
+        return LoginShellFailed(
+            f"{self.name}: {self.login} accepted the login but started no shell: {cause}; its output: "
+            f"{output.strip() or 'none'}",
+            _shell_hint(self.login.user, output),
+        )
+
+    def _lost(self, reason: str, transcript: Transcript) -> ConnectionLost:
+        return ConnectionLost(
+            f"{self.name}: connection lost after {_completed(transcript)} ({reason})",
+            "run again; completed steps are skipped",
+            transcript,
+        )
+
+    def _timed_out(self, transcript: Transcript) -> DeadlinePassed:
+        left = f"; process {transcript.pid} may still be running there" if transcript.pid else ""
+        return DeadlinePassed(
+            f"{self.name} did not finish within its deadline: it ended after {_completed(transcript)}{left}",
+            "check the host (load, disk, a hanging mount), then run again; completed steps are skipped",
+            transcript,
+        )
+
+
+def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:
+    """Read both output streams until the program has ended and its output is complete."""
+    arrival = channels.Arrival(channel)
+    decoders = {name: codecs.getincrementaldecoder("utf-8")("backslashreplace") for name in ("out", "err")}
+    exited: float | None = None
+    while True:
+        ended = channel.eof_received or channel.closed
+        drained = True
+        if channel.recv_ready():
+            reader.feed("out", decoders["out"].decode(channel.recv(1 << 20)))
+            drained = False
+        if channel.recv_stderr_ready():
+            text = decoders["err"].decode(channel.recv_stderr(1 << 20))
+            if BEAT in text:
+                on_beat()
+            reader.feed("err", text.replace(BEAT, ""))
+            drained = False
+        if not drained:
+            exited = None
+            continue
+        if channel.exit_status_ready():
+            exited = exited or time.monotonic()
+            if ended or reader.done or time.monotonic() - exited > EOF_GRACE:
+                return
+        elif channel.closed:
+            return
+        # After the end of the output only the exit status can follow, and that is no arrival.
+        if ended:
+            channel.status_event.wait(1.0)
+        else:
+            arrival.take(1.0)
+
+
+def _shell_hint(user: str, output: str) -> str:
+    """Return the hint for a login that starts no shell, chosen by the `output` that it printed instead."""
+    if re.search("password (has )?(expired|change)|change your password", output, re.IGNORECASE):
+        return f"the password of {user} has expired: set a new one (`passwd {user}` as root), see `chage -l {user}`"
+    return (
+        f"check on the host what runs instead of a shell: `getent passwd {user}` (nologin, false or a menu: "
+        f"`usermod -s /bin/bash {user}`), ForceCommand in sshd_config, command= in authorized_keys, an `exit` "
+        "or `exec` in the shell's profile, /etc/nologin"
+    )
+
+
+def _completed(transcript: Transcript) -> str:
+    return plural(sum(frame.status is not None for frame in transcript.frames.values()), "completed step")
+
+
+def _left(deadline: float) -> float:
+    """Return the seconds until `deadline`, at least 0.1: some calls interpret 0 as no limit."""
+    return max(0.1, deadline - time.monotonic())
+
+
+released_names(__name__)

@@ -1,0 +1,1 @@
+"""Run a notebook in a Jupyter kernel of its own, for papermill and for rollouts."""

@@ -1,0 +1,90 @@
+"""The Jupyter kernel of one notebook. It starts in the background, so a rollout prepares it a chapter ahead."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping
+from concurrent import futures
+from pathlib import Path
+from typing import Any, cast
+
+from jupyter_client.manager import AsyncKernelManager
+from nbclient.util import run_sync
+
+from runbook import sockets
+from runbook.rollout.kernels import forked_kernels
+from runbook.rollout.kernels.fork_server import ForkServer
+from runbook.rollout.kernels.kernelspecs import OwnPython
+
+ARGUMENTS = (
+    "--IPKernelApp.exec_lines=import runbook.output; runbook.output.keep_all()",  # so that no output is lost
+    "--HistoryManager.hist_file=:memory:",  # as nbclient does
+)
+"""The options of a Python kernel."""
+
+
+class NotebookKernel:
+    """A kernel of the kernelspec `name`, reached over Unix sockets in a private directory. The caller closes it.
+
+    `notebook` is the path of the executed notebook, if there is one. `server` forks the kernel if it can. The file
+    `stderr` has what the process prints outside of cells: the log of ipykernel, and the messages of a crash.
+    """
+
+    def __init__(
+        self, name: str, environment: Mapping[str, str], notebook: str | None, server: ForkServer | None
+    ) -> None:
+        self.environment = dict(environment)
+        if notebook is not None:  # Jupyter passes the notebook's path to its kernel in the same way
+            self.environment["JPY_SESSION_NAME"] = os.path.abspath(notebook)
+        self._name, self._server = name, server
+        self._directory = sockets.directory("kernel-ipc-99")
+        self.stderr = Path(self._directory.name, "stderr")
+        self._thread = futures.ThreadPoolExecutor(1, thread_name_prefix="kernel")
+        self._started = self._thread.submit(self._start)
+
+    def wait(self) -> None:
+        """Wait until the process was started, or could not be."""
+        futures.wait([self._started])
+
+    def manager(self) -> AsyncKernelManager:
+        """Return the manager of the kernel. A kernel that died while idle is replaced. Raises NoSuchKernel."""
+        if not run_sync(self._started.result().is_alive)():
+            self._end()
+            self._started = self._thread.submit(self._start)
+        return self._started.result()
+
+    def last_words(self) -> list[str]:
+        """Return the last lines of `stderr`, which have the cause if the process ended."""
+        return self.stderr.read_text(encoding="utf-8", errors="replace").strip().splitlines()[-3:]
+
+    def close(self) -> None:
+        """Kill the kernel if it still runs, and remove its directory. A second call does nothing."""
+        self._thread.shutdown()
+        if self._started.exception() is None:
+            self._end()
+        self._directory.cleanup()
+
+    def _start(self) -> AsyncKernelManager:
+        connection = str(self.stderr.with_name("kernel.json"))  # the sockets are beside it: keep it short
+        manager = AsyncKernelManager(
+            kernel_name=self._name, kernel_spec_manager=OwnPython(), transport="ipc", connection_file=connection
+        )
+        assert manager.kernel_spec is not None
+        is_python = manager.kernel_spec.language == "python"
+        if is_python and self._server is not None and forked_kernels.is_installed():
+            provisioner = {"provisioner_name": forked_kernels.NAME, "config": {"server": self._server}}
+            manager.kernel_spec.metadata["kernel_provisioner"] = provisioner
+            manager.client_factory = forked_kernels.ImpatientClient
+        arguments = list(ARGUMENTS) if is_python else []
+        with self.stderr.open("wb") as stderr:
+            starting = manager.start_kernel(extra_arguments=arguments, env=self.environment, stderr=stderr)
+            asyncio.run(cast(Any, starting))  # `run_sync` would leave an event loop open in this thread
+        return manager
+
+    def _end(self) -> None:
+        manager = self._started.result()
+        if run_sync(manager.is_alive)():
+            run_sync(manager.shutdown_kernel)(now=True)
+        else:
+            run_sync(manager.cleanup_resources)()

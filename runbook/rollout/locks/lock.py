@@ -1,0 +1,123 @@
+"""The lock of a cluster: one `apply` at a time.
+
+The lock belongs to the cluster, whatever name a parameter file gives to the site. It consists of two locks: lock files
+exclude other rollouts on the same machine from the start (`lock_files.py`); a znode excludes other machines as soon as
+the ensemble is running (`ensemble_lock.py`). docs/architecture.md describes what happens if a holder is killed, a
+session is lost, or ZooKeeper refuses the znode. `plan` and `verify` change nothing and take no lock; they note who is
+applying.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from runbook.records import lock_notes
+from runbook.rollout.locks.ensemble_lock import SESSION, EnsembleLock
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock_files import LockFiles, addresses, lock_file, read_holder
+from runbook.site import Site
+from runbook.stdio import print_note
+
+VARIABLE = "RUNBOOK_LOCK"
+"""Environment variable that passes the holder and the directory of the lock files to a rollout's kernels, as JSON."""
+
+
+class SiteLock:
+    """The lock of a site's cluster, as a context manager.
+
+    `note` is called with messages for the operator: that the lock of a killed process was removed or is being waited
+    for, why there is no lock in ZooKeeper, or that it was taken later. Taking the lock raises LockHeld if another
+    process holds it, and LockUnavailable if ZooKeeper refuses it, or is out of reach and not known to be down.
+    """
+
+    def __init__(self, site: Site, holder: Holder, note: Callable[[str], None] | None = None) -> None:
+        self.holder = holder
+        self.note = note or print_note
+        self._last_note = ""
+        self._missing_for: list[str] = []  # the reasons that were noted since the lock was last in ZooKeeper
+        self._checking = threading.Lock()
+        self._retry_at = 0.0
+        self._files = LockFiles(site, holder)
+        self.ensemble = EnsembleLock(site, holder, self._note_once)
+
+    def __enter__(self) -> Self:
+        self.take()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        self.release()
+
+    def take(self) -> None:
+        """Take both locks, or neither."""
+        try:
+            self._files.take()
+            self.renew()
+        except BaseException:
+            self.release()
+            raise
+
+    def renew(self) -> bool:
+        """Take the lock in ZooKeeper again if its session was lost.
+
+        Returns False, after a note with the reason, if no ensemble is available to hold the lock.
+        """
+        if self.ensemble.is_held():
+            return True
+        reason = self.ensemble.take()
+        if reason is None:
+            while self._missing_for:
+                self._note_once(lock_notes.taken(self._missing_for.pop(0)))
+        elif reason not in self._missing_for:
+            self._missing_for.append(reason)
+            self._note_once(lock_notes.missing(reason))
+        return reason is None
+
+    def check(self) -> None:
+        """Make sure, before a change, that no one else has the lock. Any thread may call this.
+
+        A lost lock is taken again. If the ensemble does not answer, the next attempt is `SESSION` seconds later: each
+        takes seconds, and the change may be the repair. Raises LockHeld and LockUnavailable.
+        """
+        with self._checking:
+            if time.monotonic() >= self._retry_at and not self.renew():
+                self._retry_at = time.monotonic() + SESSION
+
+    def is_held(self) -> bool:
+        return self.ensemble.is_held()
+
+    def release(self) -> None:
+        """Release both locks. A second call does nothing."""
+        self.ensemble.release()
+        self._files.release()
+
+    def environment(self) -> dict[str, str]:
+        """Return the environment variable by which a kernel of this rollout recognises the lock (`is_inherited`)."""
+        return {VARIABLE: json.dumps({"holder": self.holder.data(), "directory": str(self._files.directory)})}
+
+    def _note_once(self, text: str) -> None:
+        if text != self._last_note:  # the reason is often the same before each chapter
+            self._last_note = text
+            self.note(text)
+
+
+def is_inherited(site: Site) -> bool:
+    """Return whether this process is a Jupyter kernel of a rollout that holds the lock of all hosts of the site.
+
+    The environment variable alone is no proof: the process of the rollout must be running, and the lock files must name
+    it.
+    """
+    try:
+        inherited = json.loads(os.environ[VARIABLE])
+        holder, directory = Holder.of(inherited["holder"]), Path(inherited["directory"])
+    except (KeyError, TypeError, ValueError):
+        return False
+    if holder is None or not holder.running:
+        return False
+    return all(read_holder(lock_file(directory, host, port)) == holder for host, port in addresses(site))

@@ -1,0 +1,118 @@
+"""The addresses by which the daemons find ZooKeeper and each other."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from dataclasses import replace
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import EndpointUnreachable, RunbookError
+from runbook.remote.engine.step import Step
+from runbook.remote.ssh import routes
+from runbook.remote.ssh.login import Login
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import Piece
+from runbook.services.common.daemon.protection import url_file, with_digest
+from runbook.services.common.machines import MachineReport, is_numeric, is_relative, machine_probe
+from runbook.site import HostParameters, Site
+from runbook.steps import Directory
+
+CONNECTION_ROLES = frozenset({"zookeeper", "mesos_master", "mesos_slave", "marathon"})
+"""The roles whose hosts have /etc/mesos/zk: the ZooKeeper members, and every daemon that looks up a leader."""
+_RETRY_AFTER = 30.0
+"""Seconds for which a silent host is not asked again. Each attempt costs the time limit of a login."""
+
+_machines: dict[tuple[Login, tuple[str, ...]], MachineReport] = {}
+_silent_until: dict[Login, float] = {}
+
+
+def connection_file(site: Site) -> tuple[Step, ...]:
+    """Return the steps for /etc/mesos/zk (1.1), the ZooKeeper URL that Mesos and Marathon read at start."""
+    url = with_digest(site.mesos_zk, site.mesos.zk_digest)
+    return Directory("/etc/mesos"), url_file("/etc/mesos/zk", url, "mesos.zk_digest")
+
+
+def ip_of(host: HostParameters) -> str:
+    """Return the IPv4 address that a host's daemons bind to and announce; their flag `--ip` accepts no host name.
+
+    A name is resolved on the host, and the result is on one of its interfaces. A host that does not answer is
+    recognised by the address that others resolve. Raises EndpointUnreachable if the name leads to no such address.
+    """
+    if is_numeric(host.address):
+        return host.address
+    machine = machine_of(host)
+    if machine is None:
+        ip = next(_resolved_elsewhere(host), None)
+        problem = "cannot be resolved, and the host does not answer"
+    else:
+        ip = machine.interface(host.address) or _likely_interface(host, machine)
+        problem = f"resolves to none of its interfaces ({', '.join(machine.addresses)})"
+    if ip is None:
+        _machines.pop((_login(host), (host.address,)), None)  # a notebook tries again after the hint was followed
+        hint = "set its IPv4 address in the parameters, or map the name to that address on all hosts"
+        raise EndpointUnreachable(f"{host.name}: {host.address} {problem}", hint)
+    return ip
+
+
+def ips_of(hosts: Iterable[HostParameters]) -> dict[str, str]:
+    """Return `ip_of` each host by its name. The hosts are asked at the same time. Raises EndpointUnreachable."""
+    hosts = tuple(hosts)
+    run_concurrently(machine_of, (host for host in hosts if not is_numeric(host.address)))
+    return {host.name: ip_of(host) for host in hosts}
+
+
+def machine_of(host: HostParameters, *names: str) -> MachineReport | None:
+    """Return what a host reports about itself and `names` (default: its address); None if it does not answer.
+
+    The report is kept for the life of the process.
+    """
+    login, names = _login(host), names or (host.address,)
+    if (login, names) not in _machines and _silent_until.get(login, 0) <= time.monotonic():
+        if output := _resolved_on(host.name, login, names):
+            _machines[login, names] = MachineReport.read(output)
+        else:
+            _silent_until[login] = time.monotonic() + _RETRY_AFTER
+    return _machines.get((login, names))
+
+
+def lookup_script(name: str, *more: str) -> str:
+    """Return the sh text that prints a machine's report with the addresses of names, for any user."""
+    return f"PATH=$PATH:/usr/sbin:/sbin{machine_probe([name, *more])}"
+
+
+def _login(host: HostParameters) -> Login:
+    return replace(Login.of(host), become=False)
+
+
+def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> str | None:
+    try:
+        with closing(SshSession(resolver, login)) as session:
+            frame = session.execute([Piece("0", lookup_script(*names))], time.monotonic() + 30).frames.get("0")
+    except RunbookError:
+        return None
+    return frame.out if frame else None
+
+
+def _likely_interface(host: HostParameters, machine: MachineReport) -> str | None:
+    """Return the address of a host that maps its own name to none of its interfaces, but to 127.0.1.1 for instance."""
+    if len(machine.addresses) == 1:
+        return machine.addresses[0]
+    return next((ip for ip in _resolved_elsewhere(host) if ip in machine.addresses), None)
+
+
+def _resolved_elsewhere(host: HostParameters) -> Iterator[str]:
+    """Yield the addresses of a host's name: on its neighbours if it is reached through SSH, then on this machine."""
+    for neighbour in routes.neighbours(host) if routes.is_tunnelled(host) else ():
+        if machine := machine_of(neighbour, host.address):
+            yield from (ip for ip in machine.resolve(host.address) if not is_relative(ip))
+    if not Login.of(host).is_direct:
+        return  # in this machine's network, the name may be that of another host
+    try:
+        ip = socket.gethostbyname(host.address)
+    except OSError:
+        return
+    if not is_relative(ip):
+        yield ip

@@ -1,0 +1,28 @@
+"""The precondition of every start of a daemon: its settings are on the host."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
+
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Step
+from runbook.remote.hosts import Hosts
+from runbook.site import Site
+
+
+def connected(site: Site, hosts: Hosts | None) -> AbstractContextManager[Hosts]:
+    """Return `hosts`, whose connections stay open; without them, the hosts of `site` for one `with` block."""
+    return Hosts.of(site) if hosts is None else nullcontext(hosts)
+
+
+def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> CheckOutcome:
+    """Check that `host` does not differ from the steps `settings`. Raises HostUnreachable and StepFailed."""
+    end = f"end-{uuid.uuid4().hex}"
+    script = "".join(f"(\n{step.probe()}\n) || exit 1\necho {end}\n" for step in settings)
+    states = hosts.only(host).run_checked(script or ":")[host].split(f"{end}\n")
+    changes = {step.label: step.plan(state) for step, state in zip(settings, states, strict=False)}
+    missing = [label for label, change in changes.items() if change is not None and not change.kept]
+    text = f"not as in the parameters: {', '.join(missing)}" if missing else "its files are as in the parameters"
+    return CheckOutcome(not missing, text, hint=hint, final=True)

@@ -1,0 +1,193 @@
+"""Services that their administrators have protected: basic authentication, HTTPS with a private CA, digests.
+
+The parameters describe this protection; the runbook does not turn it on. Its steps refuse to weaken it.
+
+Sources: Marathon's 'SSL and Basic Access Authentication'; Mesos' 'Authentication' and 'SSL'; `src/zookeeper/url.hpp`.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from runbook.errors import ServiceError, StepFailed
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.ssh.shell import facts
+from runbook.secrets import Secret, SecretReference
+from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.http.client import Endpoint, Timeouts
+from runbook.site import Site
+from runbook.steps import File, Lines
+from runbook.steps.units import ReportOnlyStep
+
+_DIGEST = re.compile(r"(?<=zk://)[^\s/]*@")
+_OFF = ("false", "0")
+"""The values that turn a switch of Mesos off (stout, `flags/parse.hpp`)."""
+
+
+@dataclass(frozen=True)
+class Protection:
+    """What a client needs to be let in by the instances of one service.
+
+    `peers`: `host:port` of the instances. Credentials follow a redirect only to these.
+    """
+
+    https: bool = False
+    ca: Path | None = None
+    credentials: tuple[str, Secret] | None = None
+    peers: frozenset[str] = frozenset()
+
+    @classmethod
+    def of_mesos(cls, site: Site) -> Protection:
+        """Return the protection of the masters and slaves of a site. Raises SecretError."""
+        mesos = site.mesos
+        masters = (f"{host.address}:{mesos.master.port}" for host in site.having("mesos_master"))
+        return cls._of(mesos.https, mesos.ca, mesos.credentials, masters)
+
+    @classmethod
+    def of_marathon(cls, site: Site) -> Protection:
+        """Return the protection of the Marathon of a site. Raises SecretError."""
+        marathon = site.marathon
+        instances = (f"{host.address}:{marathon.api_port}" for host in site.having("marathon"))
+        return cls._of(marathon.https_port is not None, marathon.ca, marathon.credentials, instances)
+
+    @classmethod
+    def _of(cls, https: bool, ca: Path | None, credentials: SecretReference | None, peers: Iterable[str]) -> Protection:
+        if credentials is None:
+            return cls(https, ca)
+        return cls(https, ca, credentials.resolve_login(), frozenset(peers))
+
+    def url(self, address: str) -> str:
+        """Return the base URL of the instance at `host:port`."""
+        return f"{'https' if self.https else 'http'}://{address}"
+
+    def endpoint(self, url: str, *, name: str | None = None, timeouts: Timeouts | None = None) -> Endpoint:
+        """Return the endpoint at a base URL. Raises ServiceError if the CA is not a file."""
+        if self.ca is not None and not self.ca.is_file():
+            raise ServiceError(f"{self.ca}, the CA of {url}, is not a file", "put the certificate of the CA there")
+        auth = None if self.credentials is None else (self.credentials[0], self.credentials[1].reveal())
+        verify = True if self.ca is None else str(self.ca)
+        return Endpoint(url, name=name, timeouts=timeouts, auth=auth, verify=verify, peers=self.peers)
+
+    def curl(self, arguments: str) -> str:
+        """Return the sh text by which a host asks its own instance, with no secret on a command line.
+
+        The certificate is not verified: the host may lack the CA, and the request does not leave it.
+        """
+        command = f"curl {'-k ' if self.https else ''}{arguments}"
+        if self.credentials is None:
+            return command
+        user, password = self.credentials
+        token = base64.b64encode(f"{user}:{password.reveal()}".encode()).decode()
+        return f"printf '%s\\n' 'header = \"Authorization: Basic {token}\"' | {command} -K -"
+
+
+OPEN = Protection()
+"""A service that speaks plain HTTP and asks for no credentials."""
+
+
+@dataclass(frozen=True)
+class AsksForCredentials(ReportOnlyStep):
+    """A daemon that is configured to ask for credentials. Otherwise the step fails, so that none starts unprotected.
+
+    `names`: flags and variables, any one of which shows that. `parameter`: the field that describes it as protected.
+    """
+
+    flags: FlagSource
+    names: tuple[str, ...]
+    parameter: str
+
+    @property
+    def label(self) -> str:
+        return f"credentials of {self.flags.unit}"
+
+    def probe(self) -> str:
+        return self.flags.probe
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        flags = Flags.read(self.flags, state)
+        flags.require_known()
+        # What only the process has does not count: its file may be gone.
+        upcoming = (*flags.upcoming.values(), *flags.upcoming_variables.values())
+        given = {item.name for item in upcoming if item.value not in _OFF and not item.word.startswith("--no-")}
+        if given.isdisjoint(self.names):
+            raise StepFailed(
+                f"{self.parameter} is set, but {self.flags.unit} on this host would let anyone in",
+                f"set {self.names[0]} as on the other hosts, and add it to allowed_flags; or remove {self.parameter}",
+            )
+        return None
+
+
+# digests in the URLs of ZooKeeper
+
+
+def with_digest(url: str, digest: SecretReference | None) -> str:
+    """Return a `zk://` URL with the `user:password` behind `digest`, if there is one. Raises SecretError."""
+    if digest is None:
+        return url
+    user, password = digest.resolve_login()
+    return url.replace("zk://", f"zk://{user}:{password.reveal()}@", 1)
+
+
+def without_digest(text: str) -> str:
+    """Return a text without the credentials in its `zk://` URLs."""
+    return _DIGEST.sub("", text)
+
+
+def url_file(path: str, url: str, parameter: str) -> Step:
+    """Return the step for a file that contains a `zk://` URL. `parameter`: the field with the URL's digest."""
+    if _DIGEST.search(url):
+        return _PrivateUrl(path, ((".*", url),))
+    return _OpenUrl(path, f"{url}\n", parameter=parameter)
+
+
+def _keep_digest(path: str, parameter: str) -> StepFailed:
+    return StepFailed(
+        f"{path} has credentials for ZooKeeper, and the parameters have none: without them the daemon is locked out",
+        f"set {parameter} to a reference to `user:password`; if they are not needed, remove them by hand",
+    )
+
+
+@dataclass(frozen=True)
+class _OpenUrl(File):
+    """A URL without credentials. It does not replace one that has them."""
+
+    parameter: str = ""
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if _DIGEST.search(base64.b64decode(facts(state).get("content", "")).decode(errors="replace")):
+            raise _keep_digest(self.path, self.parameter)
+        return super().plan(state, pending)
+
+
+@dataclass(frozen=True)
+class _PrivateUrl(Lines):
+    """An existing file keeps the mode that its administrator chose; only root can read a new one."""
+
+    lines: tuple[tuple[str, str], ...] = field(repr=False)
+
+    @property
+    def label(self) -> str:
+        return f"file {self.path}"
+
+    def script(self, change: Change) -> str:
+        return self._write(change, "0600", "root:root") if change.observed == "absent" else super().script(change)
+
+
+@dataclass(frozen=True)
+class UrlVariables(Lines):
+    """Shell variables, some of which are `zk://` URLs. `parameters`: the field with the digest, by variable."""
+
+    lines: tuple[tuple[str, str], ...] = field(repr=False)
+    parameters: tuple[tuple[str, str], ...] = ()
+
+    def _edited(self, before: bytes) -> bytes:
+        after = super()._edited(before)
+        for name, parameter in self.parameters:
+            has_digest = re.compile(rf"(?m)^\s*(export\s+)?{name}=.*{_DIGEST.pattern}".encode()).search
+            if has_digest(before) and not has_digest(after):
+                raise _keep_digest(self.path, parameter)
+        return after

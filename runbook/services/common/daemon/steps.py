@@ -1,0 +1,240 @@
+"""Packaged daemons: started only once configured, and restarted if their process does not match the configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText
+from runbook.facts.packages import RpmVersion
+from runbook.remote.diff import unified_diff
+from runbook.remote.engine.step import ANYTHING, Change, FactStep
+from runbook.remote.probes import unit_properties, values
+from runbook.remote.ssh.shell import Facts, facts, heredoc, quote
+from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
+from runbook.steps import Service
+from runbook.steps.services import starts
+from runbook.wording import plural
+
+
+@dataclass(frozen=True)
+class _StartBlock(FactStep):
+    """A systemd drop-in that keeps a unit from starting for as long as the drop-in exists (ConditionPathExists)."""
+
+    unit: str
+
+    @property
+    def path(self) -> str:
+        """The path of the drop-in. (Masking the unit instead would make the package's `systemctl enable` fail.)"""
+        return f"/etc/systemd/system/{self.unit}.service.d/unconfigured.conf"
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({self.path})
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (FileText(self.path),)
+
+    def exists_on(self, host: HostFacts) -> bool:
+        """Return whether the host has the drop-in. Raises FactUnknown."""
+        return host.value(FileText(self.path)) is not None
+
+
+@dataclass(frozen=True)
+class BlockUnitStart(_StartBlock):
+    """Keep a unit from starting when its package is installed, until the unit is configured."""
+
+    package: str
+
+    @property
+    def label(self) -> str:
+        return f"block start of {self.unit}"
+
+    @property
+    def _content(self) -> bytes:
+        return (
+            f"# {self.unit} is installed and not configured yet. The runbook removes this file before it starts it;\n"
+            "# to do without the runbook, configure it, remove this file and run `systemctl daemon-reload`.\n"
+            f"[Unit]\nConditionPathExists=!{self.path}\n"
+        ).encode()
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, RpmVersion(self.package))
+
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if self.exists_on(host) or host.value(RpmVersion(self.package)) is not None:
+            return None
+        return Change("until it is configured", unified_diff(self.path, None, self._content))
+
+    def script(self, change: Change) -> str:
+        directory = quote(self.path.rpartition("/")[0])
+        return (
+            f"set -e\nmkdir -p {directory}\ncd {directory}\n"
+            f"base64 -d > .new {heredoc(self._content)}\nmv -f .new {quote(self.path)}\n"
+            "systemctl daemon-reload\n"
+        )
+
+
+@dataclass(frozen=True)
+class AllowUnitStart(_StartBlock):
+    """Let a configured unit start: remove the drop-in of `BlockUnitStart`."""
+
+    @property
+    def label(self) -> str:
+        return f"allow start of {self.unit}"
+
+    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if not self.exists_on(host):
+            return None
+        return Change("remove the drop-in", f"-{self.path}\n")
+
+    def script(self, change: Change) -> str:
+        path = quote(self.path)
+        directory = quote(self.path.rpartition("/")[0])
+        return f"set -e\nrm -f {path}\nrmdir --ignore-fail-on-non-empty {directory}\nsystemctl daemon-reload\n"
+
+
+def package_mark(name: str) -> str:
+    """Return what the step of a package `touches`, so that the daemons of that package foresee their restart."""
+    return f"package {name}"
+
+
+@dataclass(frozen=True)
+class PackagedDaemon(Service):
+    """A service that a package installs. It is also restarted if the package was installed after the service started.
+
+    A restart that would activate a foreign drop-in of the unit needs the gate `activate-foreign-flags`. A drop-in is
+    foreign unless a package installed it, its path is in `own_drop_ins`, or its file name is in `allowed_drop_ins`.
+    """
+
+    package: str = field(kw_only=True)
+    own_drop_ins: tuple[str, ...] = field(default=(), kw_only=True)
+    allowed_drop_ins: tuple[str, ...] = field(default=(), kw_only=True)
+
+    def probe(self) -> str:
+        installed = f"rpm -q --qf '%{{INSTALLTIME}}' {quote(self.package)} 2>/dev/null"
+        return (
+            f'{super().probe()}! installed=$({installed}) || echo "installed=$installed"\n'
+            f"{unit_properties(self.name, dropins='DropInPaths')}{_PROBE_DROP_INS}"
+        )
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change = super().plan(state, pending)
+        if change is None or "restart" not in change.actions:
+            return change
+        started = started_at(facts(state))
+        waiting = [path for changed, path in self.foreign_drop_ins(state) if started is not None and changed > started]
+        consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
+        return activating(change, [f"drop-in: {path}" for path in waiting], consequence)
+
+    def foreign_drop_ins(self, state: str) -> list[tuple[float, str]]:
+        """Return each foreign drop-in: the time of its last change (seconds since 1970) and its path."""
+        drop_ins = (line.split(" ", 2) for line in values(state, "dropin"))
+        return [
+            (float(changed), path)
+            for changed, owned, path in drop_ins
+            if owned == "no" and path not in self.own_drop_ins and path.rpartition("/")[2] not in self.allowed_drop_ins
+        ]
+
+    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
+        reasons = super()._stale(present, state, pending)
+        started = started_at(present)
+        is_newer = "installed" in present and started is not None and int(present["installed"]) > started
+        if is_newer or package_mark(self.package) in pending:
+            reasons.append(package_mark(self.package))
+        return reasons
+
+
+_PROBE_DROP_INS = """\
+for f in $dropins; do
+  owned=no; rpm -qf "$f" >/dev/null 2>&1 && owned=yes
+  if [ -e "$f" ]; then echo "dropin=$(stat -c %.Z "$f") $owned $f"; fi
+done
+"""
+
+
+def started_at(state: Facts) -> float | None:
+    """Return when the service's process started (seconds since 1970, by the host's clock); None if none runs."""
+    if not {"ticks", "uptime"} <= state.keys():
+        return None
+    return float(state["now"]) - float(state["uptime"]) + int(state["ticks"]) / int(state["hertz"])
+
+
+def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
+    """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
+    lines = "".join(f"+foreign {item}\n" for item in foreign)
+    if not lines:
+        return change
+    return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)
+
+
+@dataclass(frozen=True)
+class ConfiguredDaemon(PackagedDaemon):
+    """A packaged daemon whose process runs with the flags and variables in its files.
+
+    The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
+    to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
+    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`; if that is its
+    work_dir, quorum or ZooKeeper URL, it is refused.
+    A daemon that runs under another unit is reported, and any change of it is refused.
+    `allowed`: names of flags and variables that the parameters accept.
+    """
+
+    flags: FlagSource = field(kw_only=True)
+    allowed: frozenset[str] = field(default=frozenset(), kw_only=True)
+
+    def probe(self) -> str:
+        return super().probe() + self.flags.probe
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        flags = Flags.read(self.flags, state)
+        if flags.elsewhere:
+            assert flags.launch.process is not None
+            is_due = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
+            if is_due or not self.running or not flags.launch.process.unit or flags.differences(self.allowed):
+                flags.require_own_unit()
+            return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
+        change = super().plan(state, pending)
+        if change is None:
+            return None
+        flags.require_known()
+        if flags.launch.process is None:
+            if starts(change):
+                foreign = "".join(f"+foreign {flag}\n" for flag in flags.foreign(self.allowed))
+                return replace(change, diff=change.diff + foreign)
+            return change
+        if "restart" not in change.actions:
+            return change
+        waiting = flags.waiting(self.allowed)
+        consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
+        change = activating(change, waiting, consequence)
+        own_variables = {place.rpartition(":")[2] for place in self.flags.own_variables}
+        managed = self.flags.own | own_variables if flags.uses_script else frozenset()
+        flags.require_vital(managed)
+        if lost := flags.lost(managed):
+            return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
+        return change
+
+    def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
+        return Flags.read(self.flags, state).differences(self.allowed)
+
+    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
+        reasons = super()._stale(present, state, pending)
+        if not reasons:
+            return reasons
+        flags = Flags.read(self.flags, state)
+        reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
+        if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
+            return reasons
+        only_foreign = flags.sourced and flags.waiting(self.allowed) and not flags.differences(self.allowed)
+        return [] if only_foreign else reasons
+
+
+def _is_unread(path: str, flags: Flags) -> bool:
+    """Return whether a path is one of the package's that the start of this daemon does not read."""
+    is_optional = path == ZK_FILE or (flags.source.reads(path) and not flags.uses_script)
+    return is_optional and not flags.names(path)

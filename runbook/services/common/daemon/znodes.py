@@ -1,0 +1,199 @@
+"""Keep daemons on the znode on which their cluster runs.
+
+On another znode, masters form a second election and a second replicated log, slaves find no master, and Marathon has
+no apps while their tasks keep running. Two URLs name the same znode if their paths are equal and they share a member
+of ZooKeeper, so that members may join and leave.
+
+| a daemon | another znode is refused |
+| --- | --- |
+| runs | always; and if its znode is unknown, any change of the URL |
+| is stopped, or new | while another daemon runs on a former znode, or may |
+| is a stopped Marathon | also if its state would stay behind. Mesos keeps no state in ZooKeeper |
+
+Sources: Mesos, `src/master/main.cpp`; Marathon's bin/marathon-framework, and its `ZookeeperConf.scala`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from runbook.errors import ServiceError, StepFailed
+from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.spellings import same_znode, znode_path
+from runbook.services.common.daemon.start_script import UNKNOWN
+from runbook.services.common.zookeeper_session import session_of
+from runbook.site import HostParameters, Role, Site
+from runbook.wording import first, plural
+
+MESOS, MARATHON = "mesos.zk_path", "marathon.zk_path"
+"""The parameters that name a znode."""
+_SHIPPED = "zk://localhost:2181/mesos"
+"""The content of /etc/mesos/zk in the packages of Mesos."""
+_GUIDE = "docs/how-to/run-zookeeper.md"
+_NAMED = 3
+"""The number of daemons that a message names."""
+
+
+def is_other(url: str, desired: str, host: HostParameters | None) -> bool:
+    """Return whether `url` names another znode than `desired` when `host` resolves their names."""
+    path = znode_path(url)
+    if path is None or (url == _SHIPPED and path == znode_path(desired)):
+        return False
+    return not same_znode(host, url, desired)
+
+
+@dataclass(frozen=True, repr=False)
+class ZnodeFlag:
+    """The flag `name` of one daemon, and the URL that the parameters give it."""
+
+    flags: Flags
+    name: str
+    desired: str
+
+    @property
+    def parameter(self) -> str:
+        """The parameter with the path of the desired znode."""
+        return self.flags.source.znodes[self.name]
+
+    @property
+    def runs(self) -> bool:
+        """Whether the daemon is known to run."""
+        return self.flags.launch.process is not None
+
+    @property
+    def url(self) -> str:
+        """The URL of the process, or else that of the next start; empty if none was found."""
+        return self._running_url or self.flags.next_value(self.name) or ""
+
+    @property
+    def _running_url(self) -> str:
+        url = self.flags.running_value(self.name) or ""
+        return "" if UNKNOWN in url else url
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the daemon may run on any znode."""
+        if self.flags.launch.problem:
+            return True
+        # Only a master works without its URL. If its quorum can be read, so could the URL.
+        is_standalone = self.flags.running_value("quorum") and self.flags.running_value(self.name) is None
+        return self.runs and not (self._running_url or is_standalone)
+
+    @property
+    def is_elsewhere(self) -> bool:
+        """Whether the daemon runs on another znode, or is configured for one."""
+        falls_back = self.name not in self.flags.upcoming
+        is_unconfigured = not self.runs and (self.flags.mesos_url if falls_back else self.url) == _SHIPPED
+        return not is_unconfigured and is_other(self.url, self.desired, self.flags.host)
+
+    @property
+    def leaves_state(self) -> bool:
+        """Whether this is a stopped Marathon whose flag names another znode for its state."""
+        return self.parameter == MARATHON and not self.runs and self.name in self.flags.upcoming and self.is_elsewhere
+
+    @property
+    def daemon(self) -> str:
+        """The daemon and its host, for messages."""
+        host, unit = self.flags.host, self.flags.source.unit
+        return f"{unit} on {host.name}" if host else unit
+
+    def __str__(self) -> str:
+        verb = "runs with" if self._running_url else "is configured with"
+        return f"{self.daemon} {verb} --{self.name}={without_digest(self.url)}"
+
+    def require_same(self, *, changes: bool) -> None:
+        """Raise StepFailed if the daemon itself must not get the desired URL.
+
+        `changes`: its URL is about to be written, or it is about to be restarted.
+        """
+        if (self.runs and self.is_elsewhere) or self.leaves_state:
+            raise _refusal([self])
+        if changes and self.is_unknown:
+            raise StepFailed(
+                f"could not determine the znode in --{self.name} of the running {self.daemon}",
+                f"check that it is that of {self.parameter}; then stop the daemon by hand, and run this again",
+            )
+
+
+def refusal_of_cluster(hosts: Hosts, read: Mapping[str, Flags], others: Mapping[Role, FlagSource]) -> StepFailed | None:
+    """Return why no daemon may be configured for, or started on, the znodes of the parameters; None if it may.
+
+    `read`: the daemons of one role, by host name. `others`: further roles, read only if one of `read` would move.
+    """
+    flags = list(_znode_flags(hosts.site, read))
+    if not any(flag.is_elsewhere for flag in flags):
+        return None
+    return _judged(hosts.site, [*flags, *_ask(hosts, others)])
+
+
+def refusal_of_move(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> StepFailed | None:
+    """Like `refusal_of_cluster`, before a file that all these daemons may read gets another znode."""
+    return _judged(hosts.site, _ask(hosts, sources), moves=True)
+
+
+def _ask(hosts: Hosts, sources: Mapping[Role, FlagSource]) -> list[ZnodeFlag]:
+    flags: list[ZnodeFlag] = []
+    for role, source in sources.items():
+        members = replace(hosts, members=tuple(hosts.site.having(role)))
+        flags += _znode_flags(hosts.site, Flags.ask(source, members))
+    return flags
+
+
+def _znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[ZnodeFlag]:
+    urls = {MESOS: site.mesos_zk, MARATHON: site.marathon_zk}
+    for host in site.hosts:
+        if host.name in daemons:
+            daemon = replace(daemons[host.name], host=host)
+            yield from (ZnodeFlag(daemon, name, urls[parameter]) for name, parameter in daemon.source.znodes.items())
+
+
+def _judged(site: Site, flags: Sequence[ZnodeFlag], *, moves: bool = False) -> StepFailed | None:
+    for parameter in (MESOS, MARATHON):
+        group = [flag for flag in flags if flag.parameter == parameter]
+        elsewhere = [flag for flag in group if flag.is_elsewhere]
+        if running := [flag for flag in elsewhere if flag.runs]:
+            return _refusal(running)
+        if any(flag.runs and not flag.is_unknown for flag in group):
+            continue  # the cluster runs on the desired znode, so a file with another one is drift
+        if parameter == MARATHON and (behind := [flag for flag in elsewhere if _has_state(site, flag)]):
+            return _refusal(behind)
+        is_moved = parameter == MESOS and (moves or bool(elsewhere))
+        if is_moved and (unknown := [flag.daemon for flag in group if flag.is_unknown]):
+            return StepFailed(
+                f"{parameter} names another znode than the hosts' files, "
+                f"and it is unknown whether {first(unknown, _NAMED)} still runs on the former one",
+                f"make every host answer, and stop these daemons ({_GUIDE})",
+            )
+    return None
+
+
+def _has_state(site: Site, flag: ZnodeFlag) -> bool:
+    """Return whether a stopped Marathon may have its state on the znode of its next start.
+
+    Without a flag, its start script derives that znode from /etc/mesos/zk, as on a new host. Then ZooKeeper decides.
+    """
+    if flag.leaves_state:
+        return True
+    former, is_installed = znode_path(flag.url), flag.flags.launch.next_start is not None
+    if is_other(flag.url, f"zk://{site.zookeeper_hosts}{former}", flag.flags.host):
+        return is_installed
+    try:
+        with session_of(site) as zookeeper:
+            return bool(zookeeper.exists(f"{former}/state")) and not zookeeper.exists(f"{site.marathon.zk_path}/state")
+    except ServiceError:  # a first plan precedes ZooKeeper and the package
+        return is_installed
+
+
+def _refusal(flags: Sequence[ZnodeFlag]) -> StepFailed:
+    flag = flags[0]
+    others = f" (likewise {plural(len(flags) - 1, 'other daemon')})" if flags[1:] else ""
+    effect = "there Marathon has none of its apps"
+    if flag.parameter == MESOS:
+        effect = "daemons on different znodes do not form one cluster"
+    return StepFailed(
+        f"{flag}{others}, expected {without_digest(flag.desired)}: {effect}",
+        f"give {flag.parameter} and the members of ZooKeeper their current values; to move on purpose, see {_GUIDE}",
+    )

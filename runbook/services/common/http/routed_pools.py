@@ -1,0 +1,61 @@
+"""urllib3's pools, with connections from `routes.open_connection`.
+
+Only the socket differs. The header `Host`, the name for TLS and the check of the certificate follow the URL.
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Any
+
+import urllib3
+from urllib3.connection import HTTPConnection, HTTPSConnection
+from urllib3.exceptions import ConnectTimeoutError, LocationParseError, NewConnectionError
+
+from runbook.remote.ssh.routes import Opener, pinned
+
+
+class _PlainConnection(HTTPConnection):
+    def __init__(self, *arguments: Any, opener: Opener, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._opener = opener
+
+    def _new_conn(self) -> socket.socket:
+        assert isinstance(self.timeout, int | float)
+        try:
+            return self._opener(self.host, self.port, self.timeout)
+        except UnicodeError as error:  # an empty or overlong label
+            raise LocationParseError(self.host) from error
+        except TimeoutError as error:
+            raise ConnectTimeoutError(self, str(error)) from error
+        except OSError as error:
+            raise NewConnectionError(self, str(error)) from error
+
+
+class _TlsConnection(_PlainConnection, HTTPSConnection):
+    pass
+
+
+class _PlainPool(urllib3.HTTPConnectionPool):
+    ConnectionCls = _PlainConnection
+
+
+class _TlsPool(urllib3.HTTPSConnectionPool):
+    ConnectionCls = _TlsConnection
+
+
+class RoutedPools(urllib3.PoolManager):
+    """A pool manager whose requests must have a time limit for connecting. They can also raise TunnelFailed.
+
+    It keeps the routes that applied when it was created.
+    """
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self.pool_classes_by_scheme = {"http": _PlainPool, "https": _TlsPool}
+        self._opener = pinned()
+
+    def _new_pool(self, *arguments: Any, **options: Any) -> urllib3.HTTPConnectionPool:
+        pool = super()._new_pool(*arguments, **options)
+        pool.conn_kw["opener"] = self._opener
+        return pool
