@@ -36,6 +36,7 @@ from runbook.errors import (
     RecordError,
     RunbookError,
 )
+from runbook.facts.cache import cache
 from runbook.hashing import sha256
 from runbook.interactive import is_batch, is_interactive
 from runbook.live.view import LiveView
@@ -50,8 +51,6 @@ from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode
-from runbook.remote.read_ahead import Reads
-from runbook.remote.readings import readings
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh import routes
 from runbook.rollout import outline
@@ -138,7 +137,7 @@ def section(
             if chapter._skip(key, name, identity):
                 return cast(Result, None)
             with chapter.section(key, name, identity), LiveView(chapter.mode) as view:
-                chapter._read_ahead()
+                chapter._keep_facts()
                 return view.returns(call() if chapter.number.isdecimal() else _with_result(chapter.site, name, call))
 
         setattr(run, outline.ATTRIBUTE, number)
@@ -359,8 +358,8 @@ class Chapter(metaclass=OpensParameterFile):
         self._recording.renew_lock(RENEWAL)
         call = call or (f"block {self._called.count(number)}" if is_batch() else "block")  # in batch no cell is rerun
         if any((earlier.number, earlier.call) == (number, call) for earlier in self._sections):
-            readings.forget()
-        readings.used.clear()
+            cache.close()
+        cache.used.clear()
         self._called.append(number)
         section = self._running = SectionHistory(number, title, self.mode, call=call)
         self._sections.append(section)
@@ -438,11 +437,10 @@ class Chapter(metaclass=OpensParameterFile):
     def examine_site(self) -> None:
         """Validate the chapter's prerequisites before any host is changed; an error fails the chapter."""
 
-    def expected_reads(self, host: HostParameters) -> Reads:
-        """Yield the read-only scripts and the steps that the sections will probably run on a host.
+    def expected_reads(self, host: HostParameters) -> Iterable[object]:
+        """Yield facts and steps that the sections will probably need on a host. No chapter has to.
 
-        In a `plan` or `verify` without a person, they run in one execution when the first section starts. Each section
-        then gets that output. Leave out scripts that may take long, or that measure the host's clock.
+        Where the chapter keeps its facts, these are fetched in one execution when the first section starts.
         """
         return ()
 
@@ -489,13 +487,16 @@ class Chapter(metaclass=OpensParameterFile):
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return self.explain_failure(section, error)
 
-    def _read_ahead(self) -> None:
-        """In the first section, run the `expected_reads` if all sections run without a pause and change nothing."""
-        if len(self._sections) > 1 or type(self).expected_reads is Chapter.expected_reads:
+    def _keep_facts(self) -> None:
+        """In the first section, open the cache if all sections run without a pause and change nothing."""
+        expects = type(self).expected_reads is not Chapter.expected_reads
+        if len(self._sections) > 1 or self.may_act or not is_batch() or not (self.number.isdecimal() or expects):
             return
-        has_range = self._scope.first or self._scope.last
-        if is_batch() and not self.may_act and not has_range:
-            self.hosts().selected().read_ahead(self.expected_reads)
+        cache.open()
+        if expects:
+            from runbook._released.steps import read_ahead
+
+            read_ahead(self.hosts().selected(), self.expected_reads)
 
     # closing and recording
 
@@ -504,7 +505,7 @@ class Chapter(metaclass=OpensParameterFile):
         if Chapter.current is not self:
             return
         Chapter.current = Scope.of_open_chapter = None
-        readings.forget()
+        cache.close()
         try:
             self._release()
         finally:
@@ -563,7 +564,7 @@ class Chapter(metaclass=OpensParameterFile):
             self._channel.send(event)
             return
         if event["event"] == changing.EVENT:
-            readings.forget()
+            cache.close()
             self._recording.check_lock()
         if section is not None:
             with self._adding:  # hosts emit from several threads
@@ -599,10 +600,10 @@ class Chapter(metaclass=OpensParameterFile):
 
 
 def _time_of_readings() -> dict[str, str]:
-    """Return the field `read_at` of a section that used readings: the time of the oldest one."""
-    if not readings.used:
+    """Return the field `read_at` of a section that used the cache: the time of its oldest fact."""
+    if not cache.used:
         return {}
-    oldest = datetime.fromtimestamp(min(readings.used), UTC)
+    oldest = datetime.fromtimestamp(min(cache.used), UTC)
     return {"read_at": oldest.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 

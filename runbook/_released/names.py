@@ -28,6 +28,9 @@ NAMES: dict[str, dict[str, str]] = {
         "up": "rehearsal.cluster:up by .lab:up",
     },
     "runbook.remote.engine.step": _moved(_STATE_DIRECTORY, "FSYNC STATE_DIR artifact_path state_path"),
+    "runbook.remote.queries": {
+        name: f"runbook.facts:Fact by .queries:{name}" for name in ("Queries", "Query", "probe_pieces", "setups")
+    },
     "runbook.remote.hosts": {"Session": "runbook.remote.ssh.session:SshSession"},
     "runbook.remote.ssh.session": {"Session": "runbook.remote.ssh.session:SshSession"},
     "runbook.remote.ssh.shell": {"Reader": "runbook.remote.ssh.shell:TranscriptReader"},
@@ -122,6 +125,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "missed_software": "health by .store:missed_software",
     },
     "Chapter": {"folder": "directory"},
+    "Hosts": {"read_ahead": "examine by .steps:read_ahead"},
     "KnownFailure": {"remedy": "hint"},
     "Finding": {"remedy": "hint"},
     "Manifest": {"size": "len(raw) by .registry:manifest_size"},
@@ -143,6 +147,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "ending": "session.closed by .registry:ending",
     },
     "RunbookError": {"remedy": "hint"},
+    "Step": {"queries": "needed_facts by .steps:queries"},
     "Survey": {"tagged": "images"},
     "TaggedImage": {
         "images": "manifests by .registry:images",

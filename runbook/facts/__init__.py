@@ -17,6 +17,7 @@ from runbook.facts.fact import FactAnswer as FactAnswer
 from runbook.facts.fact import FactUnknown as FactUnknown
 from runbook.facts.fact import Found as Found
 from runbook.facts.fact import Missing as Missing
+from runbook.facts.fact import SingleFact as SingleFact
 from runbook.facts.fact import Unknown as Unknown
 from runbook.facts.host import HostFacts as HostFacts
 from runbook.facts.lines import Facts, facts

@@ -1,4 +1,4 @@
-"""Docker's daemon, its containers and its images. On a host without the program `docker`, each of these is missing.
+"""Docker's daemon, and what all facts of Docker share. On a host without the program `docker`, each is missing.
 
 Sources: Docker's CLI reference; answers of 20.10.24 (tests/payloads/docker-20.10.24/); api/client/inspect.go of 1.11,
 which stops at the first container that does not exist.
@@ -9,22 +9,30 @@ from __future__ import annotations
 import json
 import re
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Self, TypeVar
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, Unknown
-from runbook.facts.host import HostFacts
-from runbook.facts.processes import variables
+from runbook.facts.fact import AnyFact, Fact, FactAnswer, Fetched, Found, Missing, Unknown
 from runbook.secrets import mask
 
 T = TypeVar("T")
+Asked = TypeVar("Asked", bound=AnyFact)
 
 _NO_DOCKER = "no docker"
-_IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {_NO_DOCKER}; exit; }}\n"
+
+LEAVE_STOPPED = """\
+case $(systemctl is-active docker.socket docker.service 2>/dev/null) in
+  (active?active|active?activating|active?reloading) ;;
+  (active*) export DOCKER_HOST=unix:///run/docker-is-stopped;;
+esac
+"""
+"""The sh text after which no client starts a stopped Docker, as one does that connects to a socket of systemd."""
+
+IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {_NO_DOCKER}; exit; }}\n{LEAVE_STOPPED}"
 
 
-class _DockerFact(Fact[T]):
+class DockerFact(Fact[T]):
     """A fact that the program `docker` answers."""
 
     program = "Docker"
@@ -33,15 +41,12 @@ class _DockerFact(Fact[T]):
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
         if fetched.out.strip() == _NO_DOCKER:
             return dict.fromkeys(asked, Missing())
-        return cls._parse(asked, fetched)
+        return cls.parse_installed(asked, fetched)
 
     @classmethod
     @abstractmethod
-    def _parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
+    def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
         """Like `parse`, on a host with Docker."""
-
-
-# the daemon
 
 
 @dataclass(frozen=True)
@@ -63,14 +68,14 @@ class DockerReport:
 
 
 @dataclass(frozen=True)
-class DockerInfo(_DockerFact[DockerReport]):
+class DockerInfo(DockerFact[DockerReport]):
     """The report of the running daemon."""
 
-    script = f"{_IF_INSTALLED}exec docker info"  # clients before 1.13 lack --format
+    script = f"{IF_INSTALLED}exec docker info"  # clients before 1.13 lack --format
     seconds = 60
 
     @classmethod
-    def _parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[DockerReport]]:
+    def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[DockerReport]]:
         values: dict[str, str] = {}
         for label, value in re.findall(r"(?m)^[ \t]*([A-Za-z][\w /.-]*?): *(.*?)[ \t]*$", fetched.out):
             values.setdefault(label, value)
@@ -87,129 +92,15 @@ def _refusal(asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:
     return dict.fromkeys(asked, Unknown(mask(values["ERROR"])))
 
 
-# containers
-
-
-@dataclass(frozen=True)
-class ListedContainer:
-    """A row of `docker ps`. Only `id`, `name` and `image` are data; the others are Docker's texts for people."""
-
-    id: str
-    name: str
-    image: str
-    command: str = field(repr=False)
-    created: str
-    status: str
-    ports: str
-
-
-@dataclass(frozen=True)
-class RunningContainers(_DockerFact[tuple[ListedContainer, ...]]):
-    """The containers that run, the newest first."""
-
-    # `table` prints a heading, which tells a host without containers from a client that printed nothing.
-    script = (
-        f"{_IF_INSTALLED}exec docker ps --no-trunc --format "
-        r"'table {{.ID}}|{{.Names}}|{{.Image}}|{{.RunningFor}}|{{.Status}}|{{.Ports}}|{{.Command}}'"
-    )
-
-    @classmethod
-    def _parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[ListedContainer, ...]]]:
-        heading, *rows = fetched.out.strip().split("\n")
-        if fetched.status or not heading.startswith("CONTAINER ID"):
-            return {}
-        return dict.fromkeys(asked, Found(tuple(map(_listed, rows))))
-
-
-def _listed(row: str) -> ListedContainer:
-    container_id, name, image, created, status, ports, command = row.split("|", 6)
-    return ListedContainer(container_id, name, image, command, created, status, ports)
-
-
-@dataclass(frozen=True)
-class ContainerDetails:
-    """A container. `pid`: its first process, or 0 if it does not run. `image_id`: the id of its image."""
-
-    pid: int
-    image_id: str
-    environment: Mapping[str, str] = field(repr=False)
-
-
-@dataclass(frozen=True)
-class InspectedContainer(_DockerFact[ContainerDetails]):
-    """A container by its whole id."""
-
-    id: str
-
-    script = f'{_IF_INSTALLED}exec docker inspect --type container "$@"'
-
-    @property
-    def arguments(self) -> Sequence[str]:
-        return (self.id,)
-
-    @classmethod
-    def _parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ContainerDetails]]:
-        answers: dict[Self, FactAnswer[ContainerDetails]] = {}
-        for fact, inspected in _inspected(asked, fetched).items():
-            if inspected is None:
-                answers[fact] = Missing()
-                continue
-            environment = variables(inspected["Config"]["Env"] or ())
-            answers[fact] = Found(ContainerDetails(inspected["State"]["Pid"], inspected["Image"], environment))
-        return answers
-
-
-def running_containers(host: HostFacts) -> dict[ListedContainer, InspectedContainer] | None:
-    """Return the running containers, each with the fact of its details, which is fetched; None without Docker.
-
-    Raises FactUnknown if they cannot be listed.
-    """
-    listed = host.value(RunningContainers())
-    if listed is None:
-        return None
-    containers = {container: InspectedContainer(container.id) for container in listed}
-    host.load(containers.values())
-    return containers
-
-
-# images
-
-
-@dataclass(frozen=True)
-class ImageDetails:
-    """An image. `config` is its `Config`, as Docker names the fields."""
-
-    config: Mapping[str, Any] = field(repr=False)
-
-
-@dataclass(frozen=True)
-class InspectedImage(_DockerFact[ImageDetails]):
-    """An image by its whole id."""
-
-    id: str
-
-    script = f'{_IF_INSTALLED}exec docker inspect --type image "$@"'
-
-    @property
-    def arguments(self) -> Sequence[str]:
-        return (self.id,)
-
-    @classmethod
-    def _parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ImageDetails]]:
-        answers: dict[Self, FactAnswer[ImageDetails]] = {}
-        for fact, inspected in _inspected(asked, fetched).items():
-            if inspected is None:
-                answers[fact] = Missing()
-            else:
-                answers[fact] = Found(ImageDetails(inspected["Config"] or {}))
-        return answers
-
-
-_ById = TypeVar("_ById", bound=InspectedContainer | InspectedImage)
-
-
-def _inspected(asked: Sequence[_ById], fetched: Fetched) -> dict[_ById, Mapping[str, Any] | None]:
-    """Return the objects that `docker inspect` printed, and None for those that it calls missing."""
-    objects: dict[str, Mapping[str, Any] | None] = dict.fromkeys(re.findall(r"No such \w+: (\S+)", fetched.err))
-    objects |= {inspected["Id"]: inspected for inspected in json.loads(fetched.out.strip() or "[]")}
-    return {fact: objects[fact.id] for fact in asked if fact.id in objects}
+def inspected_objects(
+    asked: Sequence[Asked], fetched: Fetched, details: Callable[[Mapping[str, Any]], T]
+) -> dict[Asked, FactAnswer[T]]:
+    """Return the objects that `docker inspect` printed, and those that it calls missing."""
+    missing = re.findall(r"No such [\w ,]+: (\S+)", fetched.err)
+    answers: dict[Asked, FactAnswer[T]] = {fact: Missing() for fact in asked if fact.arguments[0] in missing}
+    others = [fact for fact in asked if fact not in answers]
+    objects = [inspected for inspected in json.loads(fetched.out.strip() or "[]") if "Id" in inspected]
+    if len(objects) == len(others):  # they are in the order of the arguments
+        return answers | {fact: Found(details(inspected)) for fact, inspected in zip(others, objects, strict=True)}
+    by_id = {inspected["Id"]: inspected for inspected in objects}
+    return answers | {fact: Found(details(by_id[fact.arguments[0]])) for fact in others if fact.arguments[0] in by_id}

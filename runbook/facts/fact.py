@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from typing import Any, ClassVar, Generic, Never, Self, TypeAlias, TypeVar
 
-from runbook.errors import HostUnreachable, StepFailed
+from runbook.errors import HostUnreachable, RunbookError, StepFailed
 from runbook.secrets import mask
 
 T_co = TypeVar("T_co", covariant=True)
@@ -27,10 +27,18 @@ class Missing:
 
 @dataclass(frozen=True)
 class Unknown:
-    """The fact could not be determined. `cause` is masked. `unreachable`: the error if the host did not answer."""
+    """The fact could not be determined. `cause` is masked. `error` is what a caller that needs the fact raises."""
 
     cause: str
-    unreachable: HostUnreachable | None = field(default=None, compare=False, repr=False)
+    error: RunbookError | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def unreachable(self) -> HostUnreachable | None:
+        """The error if the host did not answer."""
+        return self.error if isinstance(self.error, HostUnreachable) else None
+
+    def __str__(self) -> str:
+        return self.error.message if self.error else self.cause
 
     def __bool__(self) -> Never:
         raise TypeError("an unknown fact is neither true nor false")
@@ -66,10 +74,12 @@ class Fetched:
         return Unknown(f"{program} printed no answer")
 
 
+@dataclass(frozen=True)
 class Fact(ABC, Generic[T_co]):
     """A request for one piece of a host's state. Subclasses are frozen dataclasses: equal requests are fetched once.
 
     The facts of one class that are asked together share one run of `script`, which gets the `arguments` of all of them.
+    A `SingleFact` has a run of its own.
     """
 
     program: ClassVar[str]
@@ -81,8 +91,8 @@ class Fact(ABC, Generic[T_co]):
 
     @property
     def arguments(self) -> Sequence[str]:
-        """The words that the script needs for this fact. They appear in the host's process list."""
-        return ()
+        """The words that the script needs: by default, the fields. They appear in the host's process list."""
+        return [str(getattr(self, item.name)) for item in fields(self)]
 
     @classmethod
     @abstractmethod
@@ -91,6 +101,26 @@ class Fact(ABC, Generic[T_co]):
 
         ValueError and LookupError mean that the output is malformed, and make all of them unknown.
         """
+
+
+class SingleFact(Fact[T_co]):
+    """A fact whose script answers only this one. Any exit status outside `statuses` makes it unknown."""
+
+    statuses: ClassVar[tuple[int, ...]] = (0,)
+
+    @abstractmethod
+    def read(self, fetched: Fetched) -> T_co | Missing | Unknown:
+        """Return what the output proves. Raises ValueError or LookupError if it is malformed or incomplete."""
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T_co]]:
+        if fetched.status not in cls.statuses:
+            return {}
+        (fact,) = asked
+        value = fact.read(fetched)
+        if isinstance(value, Missing | Unknown):
+            return {fact: value}
+        return {fact: Found(value)}
 
 
 AnyFact: TypeAlias = Fact[Any]

@@ -1,82 +1,171 @@
-"""The content of files.
-
-Source: grep(1). With -z and -Z it prints each part of a file between NULs after the file's name and a NUL. So no
-content can pass for a name, and the files of /proc, which have no size, are read like others.
-"""
+"""Files and directories: their status, content, digest and SELinux label. Paths must be absolute."""
 
 from __future__ import annotations
 
-import base64
-from collections import defaultdict
+import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Self
+from dataclasses import dataclass
+from typing import ClassVar, Self, TypeVar
 
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, Unknown
+from runbook.facts.host import HostFacts
+from runbook.facts.paths import FILE_SYSTEM, LAST, FoundPaths, errors_of, find_script, is_gone
+from runbook.facts.paths import HostFile as HostFile
 
-_LAST = "/proc/uptime"
-"""The file that `FETCH_FILES` prints last. Without it, an empty output would pass for empty files."""
-FETCH_FILES = f"""grep -azHZ -e '' -- "$@" {_LAST} | head -c 67108864 | base64"""
-"""The sh text that prints the files in its arguments, for `FetchedFiles`."""
-
-
-@dataclass(frozen=True)
-class FetchedFiles:
-    """The output of `FETCH_FILES`.
-
-    parts: for each file that is not empty, its text between NULs. Bytes that are not UTF-8 are replaced.
-    errors: for each file that could not be read, the reason.
-    """
-
-    parts: Mapping[str, Sequence[str]] = field(repr=False)
-    errors: Mapping[str, str]
-
-    @classmethod
-    def of(cls, fetched: Fetched) -> Self:
-        """Parse the output. Raises ValueError if it is incomplete."""
-        *words, _ = base64.b64decode(fetched.out).decode("utf-8", "replace").split("\0")
-        if words[-2:-1] != [_LAST]:
-            raise ValueError("the output is incomplete")
-        parts = defaultdict(list)
-        for path, part in zip(words[:-2:2], words[1:-2:2], strict=True):
-            parts[path].append(part)
-        complaints = (line.removeprefix("grep: ").rpartition(": ") for line in fetched.err.splitlines())
-        return cls(dict(parts), {path: reason for path, _, reason in complaints})
-
-    def is_missing(self, path: str) -> bool:
-        """Return whether the host has stated that a file does not exist."""
-        return self.errors.get(path) in ("No such file or directory", "Not a directory")
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class FileContent:
-    """The text of a file."""
-
-    text: str = field(repr=False)
-
-
-@dataclass(frozen=True)
-class FileText(Fact[FileContent]):
-    """A small text file. Symbolic links are followed, and one that leads nowhere is missing."""
+class _PathFact(Fact[T]):
+    """A fact about one path."""
 
     path: str
 
-    program = "the file system"
-    script = FETCH_FILES
+    program = FILE_SYSTEM
 
-    @property
-    def arguments(self) -> Sequence[str]:
-        return (self.path,)
+
+class PathStatus(_PathFact[HostFile]):
+    """What is at a path, without its content. Symbolic links are followed."""
+
+    script = find_script("-L", 0, content=False)
 
     @classmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[FileContent]]:
-        files = FetchedFiles.of(fetched)
-        answers: dict[Self, FactAnswer[FileContent]] = {}
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[HostFile]]:
+        paths = FoundPaths.of(fetched)
+        return {fact: paths.status(fact.path) for fact in asked}
+
+
+class LinkStatus(PathStatus):
+    """What is at a path, without its content. A symbolic link is not followed, and has its `target`."""
+
+    script = find_script("-P", 0, content=False)
+
+
+class FileText(_PathFact[HostFile]):
+    """A small file with its content. Symbolic links are followed."""
+
+    script = find_script("-L", 0, content=True)
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[HostFile]]:
+        paths = FoundPaths.of(fetched)
+        answers = {fact: paths.status(fact.path) for fact in asked}
+        for fact, answer in answers.items():
+            if isinstance(answer, Found):
+                answers[fact] = Found(paths.with_content(answer.value))
+        return answers
+
+
+def text_of(host: HostFacts, path: str) -> str | None:
+    """Return the text of a small file; None if it is missing, or a link that leads nowhere. Raises FactUnknown."""
+    file = host.value(FileText(path))
+    if file is None or file.kind == "link":
+        return None
+    return file.text
+
+
+class Listing(_PathFact[tuple[HostFile, ...]]):
+    """The entries of a directory, sorted, without their contents. Links are followed; a file has no entries."""
+
+    depth: ClassVar[int] = 1
+    script = find_script("-L", depth, content=False)
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[HostFile, ...]]]:
+        paths = FoundPaths.of(fetched)
+        return {fact: fact._entries(paths) for fact in asked}
+
+    def _entries(self, paths: FoundPaths) -> FactAnswer[tuple[HostFile, ...]]:
+        directory = paths.status(self.path)
+        if not isinstance(directory, Found):
+            return directory
+        for path, reason in paths.errors.items():  # a directory that cannot be listed would seem empty
+            is_file = path in paths.files and paths.files[path].kind == "file"
+            if (path == self.path or self._contains(path)) and not is_file and not is_gone(reason):
+                return Unknown(f"{path}: {reason}")
+        return Found(
+            tuple(self._entry(paths, paths.files[path]) for path in sorted(filter(self._contains, paths.files)))
+        )
+
+    def _contains(self, path: str) -> bool:
+        prefix = f"{self.path.rstrip('/')}/"
+        is_below = path.startswith(prefix) and path not in (self.path, LAST)
+        return is_below and path.removeprefix(prefix).count("/") < self.depth
+
+    def _entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
+        return file
+
+
+class FileTree(Listing):
+    """Everything in a directory of settings, down to four levels, with the contents of its small files."""
+
+    depth = 4
+    script = find_script("-L", depth, content=True)
+
+    def _entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
+        return paths.with_content(file)
+
+
+class FileDigest(_PathFact[str]):
+    """The SHA-256 of a regular file of any size; its content stays on the host. Unknown for anything else."""
+
+    script = 'exec find -L "$@" -maxdepth 0 -type f -exec sha256sum {} +'
+    seconds = 300
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        errors = errors_of(fetched)
+        answers: dict[Self, FactAnswer[str]] = {fact: Missing() for fact in asked if is_gone(errors.get(fact.path))}
+        digests = {path: digest for digest, path in re.findall(r"(?m)^\\?([0-9a-f]{64})  (.*)$", fetched.out)}
         for fact in asked:
-            if files.is_missing(fact.path):
+            escaped = fact.path.replace("\\", "\\\\").replace("\n", "\\n")
+            if escaped in digests:
+                answers[fact] = Found(digests[escaped])
+        return answers
+
+
+class RealPath(_PathFact[str]):
+    """A path with all its symbolic links resolved, whether or not it exists."""
+
+    script = 'exec readlink -m -- "$@"'
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        lines = zip(asked, fetched.out.splitlines(), strict=True)
+        return {fact: Found(line) for fact, line in lines if line.startswith("/")}
+
+
+class IsShellScript(_PathFact[bool]):
+    """Whether a shell can parse a file. With `-n` it runs nothing. Its errors are dropped: they quote the file."""
+
+    program = "sh"
+    script = 'for path; do sh -n "$path" 2>/dev/null; echo "$?"; done'
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[bool]]:
+        return {fact: Found(int(status) == 0) for fact, status in zip(asked, fetched.out.split(), strict=True)}
+
+
+class WrongLabel(_PathFact[tuple[str, str]]):
+    """The SELinux label of a file and the one that the policy gives it. Missing if they agree, or without SELinux.
+
+    Source: restorecon(8). The words around the labels differ between its versions.
+    """
+
+    program = "SELinux"
+    script = """\
+selinuxenabled 2>/dev/null || { echo right; exit; }
+wrong=$(restorecon -n -v "$@" 2>/dev/null) && [ -z "$wrong" ] && { echo right; exit; }
+for path; do restorecon -n -v "$path"; echo "status=$?"; done"""
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[str, str]]]:
+        if fetched.out.strip() == "right":
+            return dict.fromkeys(asked, Missing())
+        answers: dict[Self, FactAnswer[tuple[str, str]]] = {}
+        for fact, (text, status) in zip(asked, re.findall(r"(?ms)(.*?)^status=(\d+)$", fetched.out), strict=True):
+            if labels := re.findall(r"[\w.]+:object_r:[\w.:,-]*\w", text):
+                answers[fact] = Found((labels[0], labels[-1]))
+            elif status == "0":
                 answers[fact] = Missing()
-            elif fact.path in files.errors:
-                answers[fact] = Unknown(f"{fact.path}: {files.errors[fact.path]}")
-            else:
-                answers[fact] = Found(FileContent("\0".join(files.parts.get(fact.path, ()))))
         return answers

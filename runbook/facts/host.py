@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from runbook.facts.fact import AnyFact, Fact, FactAnswer, FactUnknown, Fetched, Found, Missing, Unknown
+from runbook.facts.cache import KeptFacts
+from runbook.facts.fact import AnyFact, Fact, FactAnswer, FactUnknown, Fetched, Found, Missing, SingleFact, Unknown
 
 T = TypeVar("T")
 
@@ -55,42 +56,51 @@ Fetcher = Callable[[Sequence[FactBatch]], Mapping[FactBatch, Fetched | Unknown]]
 
 
 def batches_of(facts: Iterable[AnyFact]) -> list[FactBatch]:
-    """Group facts by their class, each once."""
-    kinds: dict[type, list[AnyFact]] = defaultdict(list)
+    """Group the facts that share a run, each once."""
+    runs: dict[object, list[AnyFact]] = defaultdict(list)
     for fact in dict.fromkeys(facts):
-        kinds[type(fact)].append(fact)
-    return [FactBatch(tuple(members)) for members in kinds.values()]
+        runs[fact if isinstance(fact, SingleFact) else type(fact)].append(fact)
+    return [FactBatch(tuple(members)) for members in runs.values()]
 
 
 class HostFacts:
-    """One reading of a host. No fact is fetched twice, so a fresh reading needs a new object.
+    """One reading of the host `name`. No fact is fetched twice, so a fresh reading needs a new object.
 
-    `earlier` returns the answer that was read ahead for a fact, if one may be used.
+    With `kept`, the reading shares its answers with the other readings of that host (`cache.py`).
     """
 
-    def __init__(self, fetch: Fetcher, earlier: Callable[[AnyFact], FactAnswer[Any] | None] = lambda _: None) -> None:
+    def __init__(self, fetch: Fetcher, name: str = "", kept: KeptFacts | None = None) -> None:
+        self.name = name
         self._fetch = fetch
-        self._earlier = earlier
+        self._kept = kept
         self._answers: dict[AnyFact, FactAnswer[Any]] = {}
 
     def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
         self.load([fact])
         return self._answers[fact]
 
-    @property
-    def known(self) -> dict[AnyFact, FactAnswer[Any]]:
-        """The facts that have been found or are missing, so far."""
-        return {fact: answer for fact, answer in self._answers.items() if not isinstance(answer, Unknown)}
-
     def value(self, fact: Fact[T]) -> T | None:
-        """Return the value of a fact, or None if it is missing. Raises FactUnknown and HostUnreachable."""
+        """Return the value of a fact, or None if it is missing. Raises FactUnknown, or the error of the connection."""
         match self[fact]:
             case Found(value):
                 return value
             case Missing():
                 return None
-            case Unknown(cause, unreachable):
-                raise unreachable or FactUnknown(fact.program, cause)
+            case Unknown(cause, error):
+                raise error or FactUnknown(fact.program, cause)
+
+    def need(self, fact: Fact[T]) -> T:
+        """Like `value`, for a thing that must exist, such as the clock. Raises FactUnknown if it is missing too."""
+        value = self.value(fact)
+        if value is None:
+            raise FactUnknown(fact.program, f"{' '.join(fact.arguments) or 'it'} does not exist")
+        return value
+
+    def existing(self, facts: Iterable[Fact[T]]) -> list[T]:
+        """Fetch facts together, and return the values of those that are not missing. Raises what `value` raises."""
+        facts = list(facts)
+        self.load(facts)
+        return [value for fact in facts if (value := self.value(fact)) is not None]
 
     def load(self, facts: Iterable[AnyFact]) -> None:
         """Fetch those of the facts that are not known yet, in one execution."""
@@ -99,17 +109,16 @@ class HostFacts:
 
     def lacking(self, facts: Iterable[AnyFact]) -> list[FactBatch]:
         """Return what must be fetched for these facts. The caller may run it with scripts of its own, for `take`."""
-        facts = list(facts)
-        for fact in facts:
-            if fact not in self._answers and (answer := self._earlier(fact)) is not None:
-                self._answers[fact] = answer
+        facts = [fact for fact in facts if fact not in self._answers]
+        if self._kept is not None:
+            self._answers |= self._kept.answers(facts)
         return batches_of(fact for fact in facts if fact not in self._answers)
 
     def take(self, results: Mapping[FactBatch, Fetched | Unknown]) -> None:
         """Keep the answers in what was fetched.
 
-        One subject can make a program give up on all later ones. So a fact that a failed script has left open is
-        fetched again by itself.
+        One subject can make a program give up on all later ones. So a fact that a shared run has left open is fetched
+        again by itself.
         """
         alone = []
         for batch, fetched in results.items():
@@ -118,7 +127,9 @@ class HostFacts:
                 continue
             answers = batch.answers(fetched)
             self._answers |= answers
-            if len(batch.facts) > 1 and fetched.status not in (0, *TIMED_OUT):
+            if self._kept is not None:
+                self._kept.keep(answers)
+            if len(batch.facts) > 1 and fetched.status not in TIMED_OUT:
                 alone += [FactBatch((fact,)) for fact, answer in answers.items() if isinstance(answer, Unknown)]
         if alone:
             self.take(self._fetch(alone))

@@ -6,11 +6,10 @@ Source: answers of ss 3.10 (tests/payloads/centos7/). It labels UDP sockets `tcp
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Self
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found
+from runbook.facts.fact import Fetched, SingleFact
 
 _PROTOCOLS = {"LISTEN": "tcp", "UNCONN": "udp"}
 _OWNER = re.compile(r'\("([^"]*)",(?:pid=)?(\d+),')  # 3.10 has no `pid=`
@@ -26,19 +25,17 @@ class ListeningSocket:
     owners: Mapping[int, str]
 
 
-@dataclass(frozen=True)
-class ListeningSockets(Fact[tuple[ListeningSocket, ...]]):
+class ListeningSockets(SingleFact[tuple[ListeningSocket, ...]]):
     """The TCP and UDP sockets of the host's own network. An unconnected UDP client looks like a server."""
 
     program = "ss"
     script = "exec ss -lntup"
 
-    @classmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[ListeningSocket, ...]]]:
+    def read(self, fetched: Fetched) -> tuple[ListeningSocket, ...]:
         heading, *lines = fetched.out.splitlines()
-        if fetched.status or not heading.startswith("Netid"):
-            return {}
-        return dict.fromkeys(asked, Found(tuple(map(_socket, lines))))
+        if not heading.startswith("Netid"):
+            raise ValueError("the heading is missing")
+        return tuple(map(_socket, lines))
 
 
 def _socket(line: str) -> ListeningSocket:

@@ -1,7 +1,7 @@
-"""Installed packages.
+"""Installed packages and their files.
 
-Source: answers of rpm 4.11.3 (tests/payloads/centos7/). With a broken database, it prints errors and then calls every
-package "not installed".
+Sources: rpm(8); answers of rpm 4.11.3 (tests/payloads/centos7/). With a broken database, it prints errors and then
+calls every package "not installed".
 """
 
 from __future__ import annotations
@@ -11,27 +11,119 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing
+from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
+
+_RPM = "rpm"
+_NOT_INSTALLED = re.compile(r"(?m)^package (\S+) is not installed$")
+
+# `rpm -V` prints nine columns for a file, or `missing`. A letter after them marks the kind of the file.
+_VERIFIED = re.compile(r"(?m)^(missing|[.?SM5DLUGTP]{8,9})\s+(?:([cdglr])\s+)?(/.*?)(?:\s\(.*\))?$")
+
+
+def is_broken(fetched: Fetched) -> bool:
+    """Return whether rpm has reported an error of its database, so that its answers prove nothing."""
+    return re.search(r"(?m)^error: (?!file .*: No such file or directory$)", fetched.err) is not None
 
 
 @dataclass(frozen=True)
-class RpmVersion(Fact[str]):
-    """The `VERSION-RELEASE` of an installed package; of several, the one that rpm lists last."""
+class PackageVersion:
+    """An installed package. `version` is `VERSION-RELEASE`. `installed`: when, in seconds since 1970."""
+
+    name: str
+    version: str
+    installed: int = 0
+
+
+@dataclass(frozen=True)
+class InstalledPackage(Fact[PackageVersion]):
+    """A package by its name; of several versions, the one that rpm lists last."""
 
     name: str
 
-    program = "rpm"
-    script = r'''exec rpm -q --qf '%{NAME} %{VERSION}-%{RELEASE}\n' "$@"'''
-
-    @property
-    def arguments(self) -> Sequence[str]:
-        return (self.name,)
+    program = _RPM
+    script = r'''exec rpm -q --qf '%{NAME} %{VERSION}-%{RELEASE} %{INSTALLTIME}\n' "$@"'''
 
     @classmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
-        if re.search(r"(?m)^error: ", fetched.err):
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[PackageVersion]]:
+        if is_broken(fetched):
             return {}
-        versions = dict(re.findall(r"(?m)^(\S+) (\S+)$", fetched.out))
-        missing = re.findall(r"(?m)^package (\S+) is not installed$", fetched.out)
-        answers: dict[Self, FactAnswer[str]] = {fact: Missing() for fact in asked if fact.name in missing}
-        return answers | {fact: Found(versions[fact.name]) for fact in asked if fact.name in versions}
+        rows = re.findall(r"(?m)^(\S+) (\S+) (\d+)$", fetched.out)
+        packages = {name: PackageVersion(name, version, int(moment)) for name, version, moment in rows}
+        if len(asked) == 1 and rows:  # rpm also takes a name with a version or an architecture
+            return {asked[0]: Found(packages[rows[-1][0]])}
+        missing = _NOT_INSTALLED.findall(fetched.out)
+        answers: dict[Self, FactAnswer[PackageVersion]] = {fact: Missing() for fact in asked if fact.name in missing}
+        return answers | {fact: Found(packages[fact.name]) for fact in asked if fact.name in packages}
+
+
+@dataclass(frozen=True)
+class OwningPackage(SingleFact[str]):
+    """The name of the package that contains a path. Missing if none does."""
+
+    path: str
+
+    program = _RPM
+    script = r'''exec rpm -qf --qf 'owner %{NAME}\n' "$1"'''
+    statuses = (0, 1)
+
+    def read(self, fetched: Fetched) -> str | Missing | Unknown:
+        if is_broken(fetched):
+            return fetched.failure(_RPM)
+        if "is not owned by any package" in fetched.out or "No such file or directory" in fetched.err:
+            return Missing()
+        return str(re.findall(r"(?m)^owner (\S+)$", fetched.out)[0])
+
+
+@dataclass(frozen=True)
+class PackageFiles(SingleFact[tuple[str, ...]]):
+    """The paths in an installed package."""
+
+    name: str
+
+    program = _RPM
+    script = 'exec rpm -ql "$1"'
+    statuses = (0, 1)
+
+    def read(self, fetched: Fetched) -> tuple[str, ...] | Missing | Unknown:
+        if _NOT_INSTALLED.search(fetched.out) and not is_broken(fetched):
+            return Missing()
+        paths = tuple(re.findall(r"(?m)^/.*$", fetched.out))
+        if fetched.status or is_broken(fetched) or not (paths or "contains no files" in fetched.out):
+            return fetched.failure(_RPM)
+        return paths
+
+
+@dataclass(frozen=True)
+class ChangedFile:
+    """A file that differs from its package.
+
+    flags: `missing`, or rpm's columns: 5 for content, M for mode, U and G for user and group, L for a link, D for a
+    device. kind: c for configuration, d documentation, g a ghost, l a licence, r a readme; otherwise empty.
+    """
+
+    flags: str
+    kind: str
+    path: str
+
+
+@dataclass(frozen=True)
+class ChangedFiles(SingleFact[tuple[ChangedFile, ...]]):
+    """The files of an installed package that were changed after its installation. Its scripts do not run."""
+
+    name: str
+
+    program = _RPM
+    # The last line tells an unchanged package from an rpm that printed nothing.
+    script = r'''rpm -V --nodeps --noscripts "$1"; verified=$?; exec rpm -q --qf "verified $verified\n" "$1"'''
+    statuses = (0, 1)
+    seconds = 300
+
+    def read(self, fetched: Fetched) -> tuple[ChangedFile, ...] | Missing | Unknown:
+        if is_broken(fetched):
+            return fetched.failure(_RPM)
+        if _NOT_INSTALLED.search(fetched.out):
+            return Missing()
+        files = tuple(ChangedFile(*row) for row in _VERIFIED.findall(fetched.out))
+        if int(re.findall(r"(?m)^verified (\d+)$", fetched.out)[0]) and not files:
+            return fetched.failure(_RPM)
+        return files

@@ -1,25 +1,34 @@
-"""The processes of a host, also those in its containers. Source: proc(5)."""
+"""The processes of a host, also those in its containers. Sources: proc(5); namespaces(7)."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found
-from runbook.facts.files import FETCH_FILES, FetchedFiles
+from runbook.facts.fact import Fact, FactAnswer, FactUnknown, Fetched, Found, Missing, SingleFact, Unknown
+from runbook.facts.paths import GREP, LAST, FoundPaths, find_script
 
 TASK_ID = "MESOS_TASK_ID"
 """The variable in which Marathon gives a task's processes and container its id ('Task Environment Variables')."""
 
+_PROC = "/proc"
+_TEXTS = ("stat", "cmdline", "environ", "cgroup", "limits")
+_PLACES = ("ns/pid", "root/.")
+"""The PID namespace and the root directory. With `docker run --pid host`, only the second is a container's own."""
+_SHELL = re.compile(r".*/(sh|bash|dash|su|sudo|runuser)([ ;].*)?")  # after an update, the link ends with "(deleted)"
+
 
 @dataclass(frozen=True)
 class HostProcess:
-    """A process. `environment` is the one with which it started; it is empty if it may not be read (`ReaderId`)."""
+    """A process. `name`: the first 15 characters of its program's name. `started`: in clock ticks since the boot."""
 
     pid: int
-    parent: int
-    environment: Mapping[str, str] = field(repr=False)
+    parent: int = 1
+    name: str = ""
+    started: int = 0
+    state: str = "S"
 
 
 @dataclass(frozen=True)
@@ -36,25 +45,167 @@ class ProcessTable:
             yield self.processes[pid]
             pid = self.processes[pid].parent
 
+    def named(self, pattern: str) -> list[int]:
+        """Return the ids of the processes whose whole name matches a regular expression, in ascending order."""
+        return sorted(pid for pid, process in self.processes.items() if re.fullmatch(pattern, process.name))
 
-@dataclass(frozen=True)
-class Processes(Fact[ProcessTable]):
+    def children(self, pid: int) -> list[int]:
+        """Return the ids of a process's children."""
+        return [child.pid for child in self.processes.values() if child.parent == pid]
+
+
+def _of_all(name: str) -> str:
+    return f"{GREP} /proc/[0-9]*/{name} {LAST} | base64"
+
+
+def _by_pid(fetched: Fetched) -> dict[int, list[str]]:
+    """Return the parts of the file of each process, from the output of `_of_all`."""
+    paths = FoundPaths.of(fetched)
+    return {int(path.split("/")[2]): paths.texts(path) for path in paths.parts if path != LAST}
+
+
+class Processes(SingleFact[ProcessTable]):
     """The table of processes. One that ends while it is read may be left out."""
 
-    program = "/proc"
-    script = f"set -- /proc/[0-9]*/stat /proc/[0-9]*/environ\n{FETCH_FILES}"
+    program = _PROC
+    script = _of_all("stat")
+
+    def read(self, fetched: Fetched) -> ProcessTable:
+        return ProcessTable({pid: _process(pid, parts[0]) for pid, parts in _by_pid(fetched).items()})
+
+
+@dataclass(frozen=True)
+class ProcessWords:
+    """The arguments, or the assignments of the environment, of every process that has any, by its id."""
+
+    words: Mapping[int, Sequence[str]] = field(repr=False)
+
+    def matching(self, pattern: str) -> list[int]:
+        """Return the ids of the processes in one of whose words a regular expression is found, in ascending order."""
+        search = re.compile(pattern).search
+        return sorted(pid for pid, words in self.words.items() if any(map(search, words)))
+
+    def variables(self, pid: int) -> dict[str, str]:
+        """Return the environment of a process."""
+        return variables(self.words.get(pid, ()))
+
+
+class CommandLines(SingleFact[ProcessWords]):
+    """The arguments of all processes."""
+
+    program = _PROC
+    script = _of_all("cmdline")
+
+    def read(self, fetched: Fetched) -> ProcessWords:
+        return ProcessWords(_by_pid(fetched))
+
+
+class Environments(CommandLines):
+    """The environments with which processes started. Only root sees those of other users (`ReaderId`)."""
+
+    script = _of_all("environ")
+
+
+@dataclass(frozen=True)
+class ProcessDetails(HostProcess):
+    """A running program.
+
+    user, uid: its effective user. program, directory: its executable and working directory, if they may be read.
+    open_files: its soft limit. in_container: one that cannot be inspected counts as the host's.
+    """
+
+    arguments: tuple[str, ...] = field(default=(), repr=False)
+    variables: Mapping[str, str] | None = field(default=None, repr=False)
+    user: str = "root"
+    uid: int = 0
+    program: str = ""
+    directory: str = ""
+    cgroups: str = ""
+    open_files: str = ""
+    in_container: bool = False
+
+    @property
+    def command(self) -> str:
+        """The arguments as one line. It may contain secrets."""
+        return " ".join(self.arguments).replace("\n", " ").rstrip()
+
+    @property
+    def environment(self) -> Mapping[str, str]:
+        """The variables with which it started. Raises FactUnknown if they may not be read."""
+        if self.variables is None:
+            raise FactUnknown(_PROC, f"/proc/{self.pid}/environ is not readable")
+        return self.variables
+
+    @property
+    def is_shell(self) -> bool:
+        """Whether it is a shell, or a program that only changes the user."""
+        return _SHELL.fullmatch(self.program) is not None
+
+    @property
+    def service(self) -> str:
+        """The name of the service in whose cgroup it runs, without `.service`; empty if there is none."""
+        match = re.search(r"(?m)^\d*:(?:name=systemd)?:.*/([^/\n]*)\.service$", self.cgroups)
+        return match[1] if match else ""
+
+
+@dataclass(frozen=True)
+class Process(Fact[ProcessDetails]):
+    """A process by its id. One without a command line, as a zombie or a thread of the kernel, is missing."""
+
+    pid: int
+
+    program = _PROC
+    script = f'set -- {" ".join(f"/proc/self/{name}" for name in _PLACES)} "$@"\n{find_script("-P", 0, content=True)}'
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return [f"/proc/{self.pid}/{name}" for name in (".", "exe", "cwd", *_PLACES, *_TEXTS)]
 
     @classmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ProcessTable]]:
-        files = FetchedFiles.of(fetched)
-        pids = [int(path.split("/")[2]) for path in files.parts if path.endswith("/stat")]
-        return dict.fromkeys(asked, Found(ProcessTable({pid: _process(pid, files) for pid in pids})))
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ProcessDetails]]:
+        paths = FoundPaths.of(fetched)
+        return {fact: _details(fact.pid, paths) for fact in asked}
 
 
-def _process(pid: int, files: FetchedFiles) -> HostProcess:
-    # The name before the parenthesis may contain anything.
-    _, parent, *_ = files.parts[f"/proc/{pid}/stat"][0].rpartition(") ")[2].split()
-    return HostProcess(pid, int(parent), variables(files.parts.get(f"/proc/{pid}/environ", ())))
+def _process(pid: int, stat: str) -> HostProcess:
+    name, _, rest = stat.partition("(")[2].rpartition(") ")  # the name may contain anything
+    state, parent, *numbers = rest.split()
+    return HostProcess(pid, int(parent), name, int(numbers[17]), state)
+
+
+def _details(pid: int, paths: FoundPaths) -> FactAnswer[ProcessDetails]:
+    root = f"/proc/{pid}"
+    if any(paths.is_missing(f"{root}/{name}") for name in _TEXTS):
+        return Missing()
+    if reason := paths.errors.get(f"{root}/cmdline"):
+        return Unknown(f"{root}/cmdline: {reason}")
+    process = _process(pid, paths.texts(f"{root}/stat")[0])
+    arguments = tuple(paths.texts(f"{root}/cmdline"))
+    if not arguments:
+        return Missing()
+    links = {name: file.target for name in ("exe", "cwd") if (file := paths.files.get(f"{root}/{name}"))}
+    limit = re.search(r"(?m)^Max open files +(\S+)", "".join(paths.texts(f"{root}/limits")))
+    place, own_place = _place(root, paths), _place("/proc/self", paths)
+    details = ProcessDetails(
+        **vars(process),
+        arguments=arguments,
+        variables=None if f"{root}/environ" in paths.errors else variables(paths.texts(f"{root}/environ")),
+        user=paths.files[f"{root}/."].owner,
+        uid=paths.files[f"{root}/."].uid,
+        program=links.get("exe", ""),
+        directory=links.get("cwd", ""),
+        cgroups="".join(paths.texts(f"{root}/cgroup")),
+        open_files=limit[1] if limit else "",
+        in_container=place is not None and place != own_place,
+    )
+    return Found(details)
+
+
+def _place(root: str, paths: FoundPaths) -> tuple[str, tuple[int, int]] | None:
+    namespace, directory = (paths.files.get(f"{root}/{name}") for name in _PLACES)
+    if namespace is None or directory is None or not namespace.target:
+        return None
+    return namespace.target, directory.identity
 
 
 def variables(assignments: Iterable[str]) -> dict[str, str]:

@@ -1,30 +1,52 @@
-"""The state of systemd's units.
+"""The state of systemd and its units.
 
 Sources: systemctl(1); answers of systemd 219-19 and 219-78 (tests/payloads/centos7/).
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing
+from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact
 from runbook.facts.lines import facts
+
+_SYSTEMD = "systemd"
 
 
 @dataclass(frozen=True)
 class UnitState:
-    """A unit as systemd has it in memory. `load` and `active` are its LoadState and ActiveState."""
+    """A unit as systemd has it in memory.
+
+    load, active, sub, enablement: its LoadState, ActiveState, SubState and UnitFileState.
+    id: its primary name. main_pid: 0 if it has no main process. active_since: in seconds since the boot.
+    fragment, drop_ins: its files. needs_reload: whether these have changed since systemd read them.
+    properties: all that `systemctl show` printed, which leaves out empty values.
+    """
 
     load: str
     active: str
     drop_ins: tuple[str, ...] = ()
+    sub: str = ""
+    enablement: str = ""
+    id: str = ""
+    main_pid: int = 0
+    active_since: float = 0.0
+    fragment: str = ""
+    needs_reload: bool = False
+    user: str = ""
+    properties: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     @property
     def is_stopped(self) -> bool:
         """Whether it has no process, and systemd is not about to start one."""
         return self.active in ("inactive", "failed")
+
+
+NO_UNIT = UnitState("not-found", "inactive", sub="dead")
+"""What systemd shows for a unit that is missing."""
 
 
 @dataclass(frozen=True)
@@ -33,25 +55,76 @@ class Unit(Fact[UnitState]):
 
     name: str
 
-    program = "systemd"
-    # Only properties that every kind of unit has: 219-78 gives up at one that a unit lacks.
-    script = 'exec systemctl show -p LoadState,ActiveState,DropInPaths -- "$@"'
-
-    @property
-    def arguments(self) -> Sequence[str]:
-        return (self.name,)
+    program = _SYSTEMD
+    # No property is named: 219-78 gives up at one that a unit lacks, such as the MainPID of a timer.
+    script = 'exec systemctl show -- "$@"'
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[UnitState]]:
         if fetched.status:
             return {}
-        # Only the order tells which paragraph belongs to an alias.
-        paragraphs = fetched.out.strip().split("\n\n")
+        # Only the order tells which paragraph belongs to an alias. A value may contain an empty line.
+        paragraphs = fetched.out.strip().split("\n\n") if len(asked) > 1 else [fetched.out]
         return {fact: _unit(dict(facts(text))) for fact, text in zip(asked, paragraphs, strict=True)}
 
 
 def _unit(properties: Mapping[str, str]) -> FactAnswer[UnitState]:
     load, active = properties["LoadState"], properties["ActiveState"]
-    if (load, active) == ("not-found", "inactive"):
+    if (load, active) == (NO_UNIT.load, NO_UNIT.active):
         return Missing()
-    return Found(UnitState(load, active, tuple(properties.get("DropInPaths", "").split())))
+    unit = UnitState(
+        load,
+        active,
+        tuple(properties.get("DropInPaths", "").split()),
+        sub=properties.get("SubState", ""),
+        enablement=properties.get("UnitFileState", ""),
+        id=properties.get("Id", ""),
+        main_pid=int(properties.get("MainPID", 0)),
+        active_since=int(properties.get("ActiveEnterTimestampMonotonic", 0)) / 1e6,
+        fragment=properties.get("FragmentPath", ""),
+        needs_reload=properties.get("NeedDaemonReload") == "yes",
+        user=properties.get("User", ""),
+        properties=properties,
+    )
+    return Found(unit)
+
+
+@dataclass(frozen=True)
+class Enablement(SingleFact[str]):
+    """The answer of `systemctl is-enabled`. Unlike `UnitState.enablement`, it is also known for an init script."""
+
+    name: str
+
+    program = _SYSTEMD
+    script = 'exec systemctl is-enabled -- "$1"'
+    statuses = (0, 1)
+
+    def read(self, fetched: Fetched) -> str:
+        return str(re.findall(r"(?m)^[a-z-]+$", fetched.out)[-1])
+
+
+class ManagerEnvironment(SingleFact[Mapping[str, str]]):
+    """The variables that systemd passes to every unit; PATH is always among them."""
+
+    program = _SYSTEMD
+    script = "exec systemctl show-environment"
+
+    def read(self, fetched: Fetched) -> Mapping[str, str]:
+        if not (variables := facts(fetched.out)):
+            raise ValueError("no variable is listed")
+        return _Variables(variables)
+
+
+class _Variables(dict[str, str]):
+    def __repr__(self) -> str:
+        return f"<variables {', '.join(self)}>"  # a value may be a secret
+
+
+class SystemdVersion(SingleFact[int]):
+    """The version of systemd, such as 219."""
+
+    program = _SYSTEMD
+    script = "exec systemctl --version"
+
+    def read(self, fetched: Fetched) -> int:
+        return int(fetched.out.split()[1])

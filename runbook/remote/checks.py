@@ -22,8 +22,8 @@ from runbook.errors import (
     RunbookError,
 )
 from runbook.events import emit, emit_progress
+from runbook.facts.cache import cache
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
-from runbook.remote.readings import readings
 from runbook.secrets import redact
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
@@ -213,6 +213,7 @@ def require(preconditions: Iterable[Precondition]) -> bool:
     After a wait, whatever was read before it is outdated. Raises CheckFailed for the first claim that does not hold;
     one that cannot be evaluated does not hold.
     """
+    cache.close()
     at_once = True
 
     def evaluate(precondition: Precondition) -> CheckOutcome:
@@ -238,15 +239,15 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     started = time.monotonic()
 
     def evaluate() -> CheckOutcome:
-        uses = len(readings.used)
+        uses = len(cache.used)
         outcome = _outcome_of(probe)
-        if outcome.holds or not outcome.allowed or len(readings.used) == uses:
+        if outcome.holds or not outcome.allowed or len(cache.used) == uses:
             return outcome
-        readings.forget()  # the claim may compare an earlier reading with what a service answers now
+        cache.close()  # the claim may compare an earlier reading with what a service answers now
         return _outcome_of(probe)
 
     def before_waiting(outcome: CheckOutcome) -> None:
-        readings.forget()
+        cache.close()
         left = patience - (time.monotonic() - started)
         step = f"waiting up to {left:.0f} s for: {name} ({outcome.text})"
         emit_progress(step)

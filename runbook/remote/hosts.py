@@ -13,30 +13,29 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from runbook._released import released_names
+from runbook._released import released_members, released_names
 from runbook.concurrency import run_concurrently
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, RunbookError, StepFailed
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
+from runbook.facts.files import text_of
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.fetching import host_facts
 from runbook.remote.engine.guarding import CallGuards, rules_of
 from runbook.remote.engine.run import HostRun
-from runbook.remote.engine.step import Step
+from runbook.remote.engine.step import NO_PROBE, ProbedState, Step
 from runbook.remote.engine.targets import NOT_SELECTED, Targets
 from runbook.remote.engine.waves import Waves, foresee
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
-from runbook.remote.read_ahead import Reads, take_readings
-from runbook.remote.readings import readings
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.connection import OPENING, Gateway
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import Piece, question, quote
+from runbook.remote.ssh.shell import Piece, question
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.wording import first, plural
@@ -100,6 +99,7 @@ class _Fleet:
         return cls(sessions, tuple(gateways.values()))
 
 
+@released_members
 @dataclass(frozen=True)
 class Hosts:
     """Some or all hosts of a site, in one mode. Connections are opened on first use, and kept.
@@ -171,9 +171,6 @@ class Hosts:
         """
 
         def run_on(host: HostParameters) -> Output:
-            if reading := readings.answer(self._fleet.sessions[host.name], script, self.mode):
-                frame = reading.frame
-                return Output(frame.out, frame.err, frame.status, sent=reading.sent, received=reading.received)
             sent, began = time.time(), time.monotonic()
             try:
                 transcript = self._fleet.sessions[host.name].execute([Piece("0", question(script))], began + deadline)
@@ -181,6 +178,8 @@ class Hosts:
                 return Output(error=error, sent=sent, received=sent + time.monotonic() - began)
             received = sent + time.monotonic() - began  # the clock may have been set meanwhile
             frame = transcript.frames["0"]
+            if NO_PROBE in script:  # its caller is going to plan a step with this output
+                frame.out = ProbedState(frame.out, self.reading(host.name))
             return Output(frame.out, frame.err, frame.status, sent=sent, received=received)
 
         outputs = run_concurrently(run_on, self.members, workers=OPENING)
@@ -190,28 +189,38 @@ class Hosts:
         """Return a fact of all hosts, by host name. Raises nothing: on a host that does not answer, it is unknown."""
         return self.examine(lambda host: host[fact])
 
+    def reading(self, name: str) -> HostFacts:
+        """Begin a reading of the host of the site with this name."""
+        return host_facts(self.session(name), self.mode)
+
     def examine(self, read: Callable[[HostFacts], T]) -> dict[str, T | Unknown]:
         """Call `read` with a new reading of each host, all at once, and return its results by host name.
 
-        Where it needs a fact that is unknown, the result is `Unknown`.
+        Where it needs a fact that is unknown, or raises another RunbookError, the result is `Unknown`.
         """
 
         def examine_host(host: HostParameters) -> T | Unknown:
             try:
-                return read(host_facts(self.session(host.name), self.mode))
+                return read(self.reading(host.name))
             except FactUnknown as error:
-                return Unknown(error.cause)
-            except HostUnreachable as error:
+                return Unknown(error.cause, error)
+            except RunbookError as error:
                 return Unknown(error.message, error)
 
         results = run_concurrently(examine_host, self.members, workers=OPENING)
         return dict(zip((host.name for host in self.members), results, strict=True))
 
-    def read_ahead(self, reads: Callable[[HostParameters], Reads]) -> None:
-        """Run the `reads` of each host in one execution. Later calls use their output, as `readings.py` describes."""
-        run_concurrently(
-            lambda host: take_readings(self.session(host.name), partial(reads, host)), self, workers=OPENING
-        )
+    def examine_checked(self, read: Callable[[HostFacts], T]) -> dict[str, T]:
+        """Like `examine`, where every host must answer. Raises StepFailed, and the errors of a connection."""
+        results = {}
+        for host, result in self.examine(read).items():
+            if not isinstance(result, Unknown):
+                results[host] = result
+            elif isinstance(result.error, FactUnknown):
+                raise StepFailed(f"{host}: {result}", result.error.hint)
+            else:
+                raise result.error or StepFailed(f"{host}: {result}")
+        return results
 
     def run_checked(self, script: str) -> dict[str, str]:
         """Run a read-only sh script that must succeed on all hosts, and return its standard output by host name.
@@ -225,8 +234,8 @@ class Hosts:
         return {host: output.stdout for host, output in outputs.items()}
 
     def read(self, path: str) -> dict[str, str]:
-        """Return the content of a small text file by host name, empty where it is missing (see `run_checked`)."""
-        return self.run_checked(f"[ ! -e {quote(path)} ] || cat {quote(path)}")
+        """Return the content of a small text file by host name, empty where it is missing (see `examine_checked`)."""
+        return self.examine_checked(lambda host: text_of(host, path) or "")
 
     def apply(self, steps: Steps, name: str = "", deadline: float = DEADLINE) -> ApplyResult:
         """Bring all hosts to the desired state concurrently, and return the results.

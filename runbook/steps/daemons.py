@@ -7,8 +7,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
+from runbook.facts import HostFacts
+from runbook.facts.processes import Process, ProcessDetails, Processes
+from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Step
-from runbook.remote.probes import values
 from runbook.site import Role, Site
 
 DOCKER_PACKAGES = ("docker-engine", "docker-ce", "docker-ee", "docker", "docker-latest", "docker-io", "moby-engine")
@@ -23,26 +25,7 @@ _NAMES: Mapping[Role, str] = {
 }
 """The names of each daemon's units and programs."""
 
-# A unit that runs `docker run` has a process named docker too. Only a JVM or that name costs another process.
-# The brackets keep `shell.question` from taking this text for a client of Docker.
-PROGRAMS = r"""
-_main=${unit#*MainPID=}; _main=${_main%%[!0-9]*}; _below=
-# shellcheck disable=SC3013 # bash and dash have -ef
-if [ "/proc/$_main/exe" -ef /bin/bash ] || [ "/proc/$_main/exe" -ef /bin/sh ]; then
-  read -r _below 2>/dev/null < "/proc/$_main/task/$_main/children" || :
-fi
-for _process in $_main $_below; do
-  read -r _program 2>/dev/null < "/proc/$_process/comm" || continue
-  case $_program in
-    (java) tr '\0' '\n' 2>/dev/null < "/proc/$_process/cmdline" |
-      sed -rn 's,^([a-z.]*(QuorumPeer|marathon[.])Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*))$,program=&,p';;
-    ([d]ocker|[d]ocker-current|[d]ocker-latest)
-      ! grep -qszx daemon "/proc/$_process/cmdline" || echo "program=$_program";;
-    (mesos-*|[d]ockerd*) echo "program=$_program";;
-  esac
-done
-"""
-"""Prints the programs that a unit runs, directly or below a shell. `$unit` has the output of `systemctl show`."""
+_JAVA_DAEMON = re.compile(r"[a-z.]*(QuorumPeer|marathon\.)Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*)")
 
 
 @dataclass(frozen=True)
@@ -56,10 +39,27 @@ class DaemonStep(Step):
     has_guards: bool = field(default=False, kw_only=True, compare=False, repr=False)
 
 
-def roles_of_service(state: str, *names: str) -> tuple[Role, ...]:
-    """Return the roles whose daemon a service is: by `names`, or by the unit and programs in its probe's output."""
-    spellings = [name.removesuffix(".service") for name in (*names, *values(state, "Id"), *values(state, "program"))]
+def roles_of_names(*names: str) -> tuple[Role, ...]:
+    """Return the roles whose daemon has a unit or program with one of these names."""
+    spellings = [name.removesuffix(".service") for name in names]
     return tuple(role for role, pattern in _NAMES.items() if any(re.fullmatch(pattern, name) for name in spellings))
+
+
+def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
+    """Return the roles whose daemon a unit is: by its names, or by what it runs, directly or below a shell."""
+    unit = host.value(Unit(name)) or NO_UNIT
+    processes = host.existing([Process(unit.main_pid)] if unit.main_pid else [])
+    if processes and processes[0].is_shell:
+        processes += host.existing(map(Process, host.need(Processes()).children(unit.main_pid)))
+    return roles_of_names(name, unit.id, *(program for process in processes for program in _programs(process)))
+
+
+def _programs(process: ProcessDetails) -> list[str]:
+    if process.name == "java":
+        return [word for word in process.arguments if _JAVA_DAEMON.fullmatch(word)]
+    if re.fullmatch("docker(-current|-latest)?", process.name):  # `docker run` has that name too
+        return [process.name] if "daemon" in process.arguments else []
+    return [process.name] if process.name.startswith(("mesos-", "dockerd")) else []
 
 
 def roles_of_package(site: Site, spec: str) -> tuple[Role, ...]:

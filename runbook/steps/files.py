@@ -5,7 +5,6 @@ Every path reaches the shell quoted, and every content as Base64 on standard inp
 
 from __future__ import annotations
 
-import base64
 import re
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
@@ -13,52 +12,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileDigest, FileText, HostFile, LinkStatus, PathStatus, WrongLabel
+from runbook.facts.paths import LARGEST
 from runbook.hashing import sha256
 from runbook.remote.diff import Differences, before_after, compare_values, described, lines_of, unified_diff
-from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path
-from runbook.remote.queries import Queries, Query
-from runbook.remote.ssh.shell import Facts, facts, heredoc, quote
+from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
-CONTENT_CAP = 256 * 1024
-"""Size limit in bytes up to which a probe returns a file's content for the diff; above it, only the hash."""
-
-_ATTRIBUTES = "mode=%a\nowner=%U\ngroup=%G\nuid=%u\ngid=%g"  # a format of stat(1)
-
-# Only regular files are read: a FIFO would block, and a link may lead anywhere.
-_REGULAR = """\
-for p; do shift; if [ -f "$p" ] && [ ! -L "$p" ]; then set -- "$@" "$p"; fi; done
-[ $# -gt 0 ] || return
-"""
-_FIELDS = "%a:%U:%G:%u:%g:%s"  # names of users and groups contain no colon (passwd(5))
-_STAT = Query(f"exec stat -c '{_FIELDS}  %n' \"$@\"")
-_SHA256 = Query(f'{_REGULAR}exec sha256sum "$@"')
-# Answers only if no label is wrong: the output of restorecon differs between versions.
-_LABELLED = Query(
-    _REGULAR + 'if selinuxenabled; then l=$(restorecon -n -v "$@") && [ -z "$l" ] || return; fi\n'
-    "printf 'yes  %s\\n' \"$@\""
-)
-
-_PROBE_FILE = """\
-p={path}
-attributes() {{ printf 'mode=%s\\nowner=%s\\ngroup=%s\\nuid=%s\\ngid=%s\\nsize=%s\\n' "$@"; }}
-if [ -L "$p" ]; then echo kind=link; printf 'target=%s\n' "$(readlink "$p")"
-elif [ -f "$p" ]; then
-  echo kind=file
-  a=${{{stat}-$(stat -c {fields} "$p")}} || exit 1
-  ifs=$IFS; IFS=:; set -f; attributes $a; set +f; IFS=$ifs
-  s=${{{sha256}-$(sha256sum < "$p")}} || exit 1
-  s=${{s%% *}}; echo "sha256=$s"
-  if [ "$s" != {desired} ] && [ "${{a##*:}}" -le {cap} ]; then echo "content=$(base64 < "$p" | tr -d '\\n')"; fi
-  if [ -z "${{{labelled}-}}" ] && selinuxenabled 2>/dev/null; then
-    l=$(restorecon -n -v "$p" 2>/dev/null); [ -z "$l" ] || echo "label=$l"
-  fi
-elif [ -d "$p" ]; then echo kind=directory
-elif [ -e "$p" ]; then echo kind=other
-else echo kind=absent
-fi
-"""
-
+CONTENT_CAP = LARGEST
+"""Size limit in bytes up to which a file's content is fetched for the diff; above it, only the hash."""
 
 # The new file is staged on the target's mount, so that the rename is atomic, but never in the target's directory: in
 # /etc/mesos-master a stray file is an unknown flag, which is fatal. Within a record only the first backup of a file is
@@ -121,14 +86,17 @@ def _attributes(mode: str, owner: str, group: str) -> dict[str, str]:
     return {"mode": mode.lstrip("0") or "0", "owner": owner, "group": group}
 
 
-def _current_attributes(present: Facts, desired: Mapping[str, str]) -> dict[str, str]:
+def _current_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[str, str]:
     """Return the current mode, owner and group. Owner and group are numeric if the desired value is that uid or gid."""
-    numbers = {"owner": present["uid"], "group": present["gid"]}
-    return {name: value if value == numbers.get(name) else present[name] for name, value in desired.items()}
+    current = {"mode": f"{present.mode:o}", "owner": present.owner, "group": present.group}
+    for name, number in {"owner": str(present.uid), "group": str(present.gid)}.items():
+        if desired[name] == number:
+            current[name] = number
+    return current
 
 
 class _FileStep(Step):
-    """A step that writes a file: its probe, and the script that replaces the content."""
+    """A step that writes a file: its facts, and the script that replaces the content."""
 
     path: str
 
@@ -141,45 +109,36 @@ class _FileStep(Step):
         return frozenset({self.path})
 
     @property
-    def queries(self) -> Queries:
-        return tuple((query, self.path) for query in (_STAT, _SHA256, _LABELLED))
+    def _file(self) -> FileText | PathStatus:
+        return FileText(self.path)
 
-    def _probe(self, desired: str, cap: int) -> str:
-        """Return a probe that prints the content unless its hash is `desired` or it is longer than `cap` bytes."""
-        return _PROBE_FILE.format(
-            path=quote(self.path),
-            fields=_FIELDS,
-            stat=_STAT.variable(self.path),
-            sha256=_SHA256.variable(self.path),
-            labelled=_LABELLED.variable(self.path),
-            desired=desired,
-            cap=cap,
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (self._file, WrongLabel(self.path))
 
-    def _present(self, state: str) -> Facts:
-        """Parse the output of the probe. Raises StepFailed if the path exists but is not a regular file."""
-        present = facts(state)
-        kind = present["kind"]
-        if kind == "link":
+    def present(self, host: HostFacts) -> HostFile | None:
+        """Return the file; None if there is none. Raises StepFailed if the path exists but is not a regular file."""
+        present = host.value(self._file)
+        if present is not None and present.is_link:
             raise StepFailed(
-                f"{self.path} is a symbolic link to {present['target']}",
+                f"{self.path} is a symbolic link to {host.need(LinkStatus(self.path)).target}",
                 "use the path of the link's target, or remove the link",
             )
-        if kind not in ("file", "absent"):
-            raise StepFailed(f"{self.path} is not a file but {kind}", "inspect the host; nothing was changed")
+        if present is not None and present.kind != "file":
+            raise StepFailed(f"{self.path} is not a file but {present.kind}", "inspect the host; nothing was changed")
         return present
 
-    @staticmethod
-    def _set(present: Facts, attributes: Differences) -> Change | None:
+    def _set(self, host: HostFacts, digest: str, attributes: Differences) -> Change | None:
         """Return the change for a file that has the desired content, or None if nothing else differs.
 
-        `attributes` holds the differences in mode, owner and group. The SELinux label is taken from `present`.
+        `attributes` holds the differences in mode, owner and group.
         """
-        contexts = re.findall(r"[\w.]+:object_r:[\w.:,-]*\w", present.get("label", ""))  # by `restorecon -n -v`
-        differences = {**attributes, **({"SELinux label": (contexts[0], contexts[-1])} if contexts else {})}
+        differences = dict(attributes)
+        if labels := host.value(WrongLabel(self.path)):
+            differences["SELinux label"] = labels
         if not differences:
             return None
-        return Change(f"set {', '.join(differences)}", before_after(differences), observed=present["sha256"])
+        return Change(f"set {', '.join(differences)}", before_after(differences), observed=digest)
 
     def _write(self, change: Change, mode: str, owner: str, *, keep: bool = True) -> str:
         """Return the script that writes the new content. `mode` and `owner` (user:group) are already quoted for sh.
@@ -227,33 +186,42 @@ class File(_FileStep):
     def _bytes(self) -> bytes:
         return self.content.encode() if isinstance(self.content, str) else self.content
 
-    def probe(self) -> str:
-        return self._probe(sha256(self._bytes), -1 if self.secret else CONTENT_CAP)
+    @property
+    def _file(self) -> FileText | PathStatus:
+        return PathStatus(self.path) if self.secret else FileText(self.path)
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        if self.secret:
+            return (*super().needed_facts, FileDigest(self.path))
+        return super().needed_facts
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = self._present(state)
-        if present["kind"] == "absent":
-            return Change("create", self._diff(present), observed="absent", content=self._bytes)
+        host = host_of(state)
+        present = self.present(host)
+        if present is None:
+            return Change("create", self._diff(None, ""), observed="absent", content=self._bytes)
         desired = _attributes(self.mode, self.owner, self.group)
         attributes = compare_values(_current_attributes(present, desired), desired)
-        if present["sha256"] == sha256(self._bytes):
-            return self._set(present, attributes)
-        diff = self._diff(present) + before_after(attributes)
-        return Change("replace content", diff, observed=present["sha256"], content=self._bytes)
+        digest = host.need(FileDigest(self.path)) if present.content is None else sha256(present.content)
+        if digest == sha256(self._bytes):
+            return self._set(host, digest, attributes)
+        diff = self._diff(present, digest) + before_after(attributes)
+        return Change("replace content", diff, observed=digest, content=self._bytes)
 
     def reviewed(self, change: Change) -> Sequence[str]:
         if self.secret:
             return change.additions
         return self._bytes.decode("utf-8", "backslashreplace"), self.mode, self.owner, self.group
 
-    def _diff(self, present: Facts) -> str:
+    def _diff(self, present: HostFile | None, digest: str) -> str:
         if self.secret:
             return "(secret content)\n"
-        if present["kind"] == "absent":
+        if present is None:
             return unified_diff(self.path, None, self._bytes)
-        if "content" in present:
-            return unified_diff(self.path, base64.b64decode(present["content"]), self._bytes)
-        current = f"{present['size']} bytes, SHA-256 {present['sha256'][:12]}…"
+        if present.content is not None:
+            return unified_diff(self.path, present.content, self._bytes)
+        current = f"{present.size} bytes, SHA-256 {digest[:12]}…"
         return before_after({self.path: (current, described(self._bytes))})
 
     def script(self, change: Change) -> str:
@@ -275,21 +243,23 @@ class EditedFile(_FileStep):
     Mode and owner are preserved. A new file is created with mode 0644 and owner root.
     """
 
-    def probe(self) -> str:
-        return self._probe("-", CONTENT_CAP)
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = self._present(state)
-        absent = present["kind"] == "absent"
-        before = b"" if absent else base64.b64decode(present.get("content", ""))
+        host = host_of(state)
+        present = self.present(host)
+        too_large = StepFailed(f"{self.path} is, or would be, larger than {CONTENT_CAP} bytes", "edit it by hand")
+        if present is not None and present.size > CONTENT_CAP:
+            raise too_large
+        before = present.data if present else b""
         after = self._edited(before)
-        if max(int(present.get("size", 0)), len(after)) > CONTENT_CAP:
-            raise StepFailed(f"{self.path} is, or would be, larger than {CONTENT_CAP} bytes", "edit it by hand")
-        if after == before:
-            return self._set(present, {})
-        if absent:
+        if len(after) > CONTENT_CAP:
+            raise too_large
+        if present is None:
+            if not after:
+                return None
             return Change("create", unified_diff(self.path, None, after), observed="absent", content=after)
-        return Change("edit", unified_diff(self.path, before, after), observed=present["sha256"], content=after)
+        if after == before:
+            return self._set(host, sha256(before), {})
+        return Change("edit", unified_diff(self.path, before, after), observed=sha256(before), content=after)
 
     @abstractmethod
     def _edited(self, before: bytes) -> bytes:
@@ -387,20 +357,17 @@ class Absent(Step):
     def label(self) -> str:
         return f"file {self.path}"
 
-    def probe(self) -> str:
-        return (
-            f"p={quote(self.path)}\n"
-            'if [ -f "$p" ]; then echo kind=file; elif [ -e "$p" ]; then echo kind=other; else echo kind=absent; fi\n'
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (PathStatus(self.path),)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        match facts(state)["kind"]:
-            case "absent":
-                return None
-            case "file":
-                return Change("remove", f"-{self.path} (a backup is kept)\n")
-            case _:
-                raise StepFailed(f"{self.path} is not a file", "inspect the host; nothing was changed")
+        present = host_of(state).value(PathStatus(self.path))
+        if present is None or present.kind == "link":  # no program finds a file at a dangling link
+            return None
+        if present.kind != "file":
+            raise StepFailed(f"{self.path} is not a file", "inspect the host; nothing was changed")
+        return Change("remove", f"-{self.path} (a backup is kept)\n")
 
     def script(self, change: Change) -> str:
         return f"set -e\n{put_away(self.path)}"
@@ -427,19 +394,18 @@ class Directory(StateStep):
     def label(self) -> str:
         return f"directory {self.path}"
 
-    def probe(self) -> str:
-        # A symbolic link to a directory is accepted as a directory.
-        return (
-            f"p={quote(self.path)}\n"
-            f'if [ -d "$p" ]; then echo kind=directory; stat -L -c \'{_ATTRIBUTES}\' "$p"\n'
-            'elif [ -e "$p" ] || [ -L "$p" ]; then echo kind=other; else echo kind=absent; fi\n'
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (PathStatus(self.path),)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        present, desired = facts(state), _attributes(self.mode, self.owner, self.group)
-        if present["kind"] == "other":
+        present = host_of(state).value(PathStatus(self.path))  # a symbolic link to a directory is accepted
+        desired = _attributes(self.mode, self.owner, self.group)
+        if present is None:
+            return compare_values({}, desired)
+        if present.kind != "directory":
             raise StepFailed(f"{self.path} exists and is not a directory", "inspect the host; nothing was changed")
-        return compare_values({} if present["kind"] == "absent" else _current_attributes(present, desired), desired)
+        return compare_values(_current_attributes(present, desired), desired)
 
     def script(self, change: Change) -> str:
         path, owner = quote(self.path), quote(f"{self.owner}:{self.group}")

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import PathStatus
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change, check_path
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
+from runbook.remote.engine.step import Change, check_path, host_of
 from runbook.steps.units import ReportOnlyStep
 
 
@@ -29,12 +30,12 @@ class ClosedToOthers(ReportOnlyStep):
     def label(self) -> str:
         return f"access to {self.name}"
 
-    def probe(self) -> str:
-        paths = " ".join(map(quote, self.paths))
-        return f"""set -- {paths}\nfor p; do [ ! -e "$p" ] || stat -L -c 'path=%a %n' "$p" || exit 1; done\n"""
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return [PathStatus(path) for path in self.paths]
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        modes = {path: int(mode, 8) for mode, path in (line.split(" ", 1) for line in values(state, "path"))}
+        modes = {file.path: file.mode for file in host_of(state).existing(self.needed_facts) if file.kind != "link"}
         writable = [path for path, mode in modes.items() if mode & 0o002]
         if not writable:
             return None

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, PathStatus, text_of
+from runbook.facts.processes import HostProcess, Process, ProcessDetails
+from runbook.facts.system import Clock
+from runbook.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.step import Change, StateStep, check_name, check_path
-from runbook.remote.probes import HOST_PROCESSES, values
-from runbook.remote.queries import Queries, Query
-from runbook.remote.ssh.shell import Facts, facts, quote, shared, shared_value
+from runbook.remote.engine.step import Change, StateStep, check_name, check_path, host_of
+from runbook.remote.probes import HOST_PROCESSES
+from runbook.remote.ssh.shell import quote
 from runbook.site import Role, Site
-from runbook.steps.daemons import PROGRAMS, DaemonStep, roles_of_service
+from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
 
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
@@ -22,80 +28,36 @@ STEADY = 2.0
 _UNTIL_BOOT = "enabled-runtime"
 """The UnitFileState after `systemctl enable --runtime`, whose links are gone after the next boot."""
 
-_PROPERTIES = "LoadState,ActiveState,SubState,UnitFileState,MainPID,ActiveEnterTimestampMonotonic,NeedDaemonReload"
-"""The unit properties that the probe reads. No value contains a blank."""
 
-# systemctl prints a paragraph for each unit. An alias gets no answer, because Id is the primary name.
-_UNITS = Query(
-    f'shown=$(systemctl show -p Id,{_PROPERTIES} "$@") || return\n'
-    r"""printf '%s\n' "$shown" | awk -v RS= '{
-  id = line = ""
-  for (i = 1; i <= NF; i++) { if ($i ~ /^Id=/) id = id substr($i, 4); line = line " " $i }
-  print line "  " id
-}'"""
-)
-
-HERTZ = f"_hertz={shared_value('getconf CLK_TCK')}"
-"""Sets `$_hertz` to the number of clock ticks in a second."""
-
-# Field 22 of /proc/PID/stat is a process's start in clock ticks since boot; the name in field 2 may contain anything.
-_PROBE_START = f"""\
-if read -r stat < "/proc/$pid/stat"; then
-  set -- ${{stat##*) }}; echo "ticks=${{20}}"; {HERTZ}; echo "hertz=$_hertz"
-fi 2>/dev/null
-"""
-
-
-# Both clocks are read at the same moment: on a busy host the shell may be suspended between the two readings, which
-# would make a process seem older.
-_CLOCKS = shared("""\
-for try in 1 2 3 4 5 6 7 8 9; do
-  read -r before _ < /proc/uptime; now=$(date +%s.%N); read -r up _ < /proc/uptime
-  [ "$before" != "$up" ] || break
-done
-echo "now=$now"; echo "uptime=$up"
-""")
-_PROBE_WATCHED = """\
-{clocks}
-read -r up _ < /proc/uptime; echo "watched_at=$up"
-set --
-for f in {paths}; do [ ! -e "$f" ] || set -- "$@" "$f"; done
-[ $# -eq 0 ] || stat -L -c 'watched=%.Y %n' "$@"
-"""
-
-
-def watched(paths: Sequence[str]) -> str:
-    """Return the sh text that prints what `newer` needs: the files' modification times, the host's clock and uptime."""
-    return _PROBE_WATCHED.format(clocks=_CLOCKS, paths=" ".join(map(quote, paths))) if paths else ""
-
-
-def newer(
-    name: str, state: str, started: float, pending: frozenset[str], paths: Sequence[str], *, since_boot: bool = True
-) -> list[str]:
-    """Return the files of `paths` that will change (`pending`), or have changed since the service `name` started.
-
-    `state` is the output of `watched(paths)`. `started` is in seconds since boot, so that setting the host's clock does
-    not matter; if `since_boot` is False, it is in seconds since 1970 by the host's clock. Raises StepFailed if a
-    modification time is in the future: the file would seem newer than the service even after a restart.
-    """
+def file_times(paths: Sequence[str]) -> list[AnyFact]:
+    """Return the facts that `newer` needs."""
     if not paths:
         return []
-    present = facts(state)
-    now = float(present["now"])
-    began = started + (now - float(present["uptime"]) if since_boot else 0.0)
-    if "watched_at" in present:  # an earlier probe of the execution may have read the clocks
-        now += float(present["watched_at"]) - float(present["uptime"])
+    return [Clock(), *map(PathStatus, paths)]
+
+
+def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], paths: Sequence[str]) -> list[str]:
+    """Return the files of `paths` that will change (`pending`), or have changed since the service `name` started.
+
+    `started` is in seconds since 1970, by the host's clock. Raises StepFailed if a modification time is in the future:
+    the file would seem newer than the service even after a restart.
+    """
     newer = [path for path in paths if path in pending]
-    for line in values(state, "watched"):
-        modified, path = line.split(" ", 1)
-        if float(modified) > now + 1:
+    for file in host.existing(map(PathStatus, paths)):
+        ahead = file.modified - host.need(Clock()).booted - file.seen
+        if ahead > 1:
             raise StepFailed(
-                f"{path} is dated {float(modified) - now:.0f} s in the future: cannot tell if {name} has loaded it",
-                f"set the host's clock, then `touch {quote(path)}`",
+                f"{file.path} is dated {ahead:.0f} s in the future: cannot tell if {name} has loaded it",
+                f"set the host's clock, then `touch {quote(file.path)}`",
             )
-        if float(modified) > began and path not in newer:
-            newer.append(path)
+        if file.modified > started and file.kind != "link" and file.path not in newer:
+            newer.append(file.path)
     return newer
+
+
+def started_at(host: HostFacts, process: HostProcess) -> float:
+    """Return when a process started, in seconds since 1970. Setting the host's clock moves that, but no file's time."""
+    return host.need(Clock()).time_of(process.started)
 
 
 def _outdated(files: Sequence[str]) -> tuple[str, str]:
@@ -190,47 +152,58 @@ class Service(_Guarded):
         return frozenset(self.restart_if_newer)
 
     @property
-    def queries(self) -> Queries:
-        return ((_UNITS, self._unit),)
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (Unit(self.name), *file_times(self.restart_if_newer))
 
-    def probe(self) -> str:
-        # Old versions of systemd show a new unit only after a daemon-reload, which a probe must not do.
-        shared = _UNITS.variable(self._unit)
-        text = (
-            f"if [ -n \"${{{shared}-}}\" ]; then unit=$(printf '%s\\n' ${shared})\n"
-            f"else unit=$(systemctl show -p Id,{_PROPERTIES} {quote(self.name)}) || exit 1; fi\n"
-            "printf '%s\\n' \"$unit\"\n"
-            f'for f in {" ".join(map(quote, self._files))}; do [ ! -e "$f" ] || echo file=yes; done\n'
-        )
-        if self.restart_if_newer:
-            text += f"pid=${{unit#*MainPID=}}; pid=${{pid%%[!0-9]*}}\n{_PROBE_START}"
-        return text + ("" if self.has_guards else PROGRAMS) + watched(self.restart_if_newer)
+    def unit_on(self, host: HostFacts) -> UnitState:
+        """Return the unit as systemd shows it, also if it is missing. Raises FactUnknown."""
+        return host.value(Unit(self.name)) or NO_UNIT
+
+    def process_on(self, host: HostFacts) -> ProcessDetails | None:
+        """Return the main process; None if there is none. Raises FactUnknown."""
+        pid = self.unit_on(host).main_pid
+        return host.value(Process(pid)) if pid else None
+
+    def started_on(self, host: HostFacts) -> float | None:
+        """Return `started_at` of the main process; None if there is none."""
+        process = self.process_on(host)
+        return started_at(host, process) if process else None
 
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
-        return () if self.has_guards else roles_of_service(state, self.name)
+        return () if self.has_guards else roles_of_unit(host_of(state), self.name)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        present = facts(state)
-        load, active, sub = present["LoadState"], present["ActiveState"], present["SubState"]
-        if load != "loaded" and not (self.running or self.enabled):
-            return {}
-        if load != "loaded" and (load, present.get("file")) != ("not-found", "yes"):
-            if load == "not-found":
-                raise StepFailed(f"systemd has no service {self.name}", "install the package that contains it")
-            raise StepFailed(f"the unit of {self.name} is {load}", f"see `systemctl status {self.name}`")
-        differences = self._compare_enablement(present.get("UnitFileState", ""))
+        host = host_of(state)
+        unit = self.unit_on(host)
+        differences = {}
+        if unit.load == "loaded" or self.running or self.enabled:
+            self._require_usable(host, unit)
+            differences = self._compare_enablement(host, unit)
         # Between two crashes, a unit with Restart=always is 'activating (auto-restart)': neither running nor stopped.
-        running = active in ("active", "reloading", "activating") and not (self.running and sub == "auto-restart")
+        has_crashed = self.running and unit.sub == "auto-restart"
+        running = unit.active in ("active", "reloading", "activating") and not has_crashed
         if running != self.running:
-            differences["state"] = (f"{active} ({sub})", "active" if self.running else "inactive")
+            differences["state"] = (f"{unit.active} ({unit.sub})", "active" if self.running else "inactive")
         elif running:
-            if reasons := self._stale(present, state, pending):
+            if reasons := self._stale(host, pending):
                 differences["configuration"] = _outdated(reasons)
-            differences |= self._runs_differently(present, state)
+            differences |= self._runs_differently(host)
         return differences
 
-    def _compare_enablement(self, enablement: str) -> dict[str, tuple[str, str]]:
-        if self.enabled is None or (enablement != _UNTIL_BOOT and (enablement == "enabled") == self.enabled):
+    def _require_usable(self, host: HostFacts, unit: UnitState) -> None:
+        if unit.load not in ("loaded", "not-found"):
+            raise StepFailed(f"the unit of {self.name} is {unit.load}", f"see `systemctl status {self.name}`")
+        # Old versions of systemd show a new unit only after a daemon-reload, which a reading must not do.
+        if unit.load == "not-found" and not host.existing(map(PathStatus, self._files)):
+            raise StepFailed(f"systemd has no service {self.name}", "install the package that contains it")
+
+    def _compare_enablement(self, host: HostFacts, unit: UnitState) -> dict[str, tuple[str, str]]:
+        if self.enabled is None:
+            return {}
+        enablement = unit.enablement
+        if unit.load == "loaded" and enablement in ("", "bad"):  # an init script, on CentOS 7.2 and 7.9
+            enablement = host.need(Enablement(self.name))
+        if enablement != _UNTIL_BOOT and (enablement == "enabled") == self.enabled:
             return {}
         if self.enabled and enablement in ("static", "indirect", "generated", "transient"):
             raise StepFailed(
@@ -263,21 +236,22 @@ class Service(_Guarded):
             after_crash="restart" in actions and not ends,
         )
 
-    def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
+    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         """Return how the process runs and how it would run after a restart, if they differ.
 
-        For subclasses whose probe compares the process with its configuration.
+        For subclasses that compare the process with its configuration.
         """
         return {}
 
-    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
+    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         """Return the files that changed, or will change, after the service started."""
-        if "ticks" in present:
-            started = int(present["ticks"]) / int(present["hertz"])
-        else:  # a unit without a main process
-            started = int(present["ActiveEnterTimestampMonotonic"]) / 1e6
-        changed = newer(self.name, state, started, pending, self.restart_if_newer)
-        if present.get("NeedDaemonReload") == "yes":
+        if not self.restart_if_newer:
+            return []
+        unit, started = self.unit_on(host), self.started_on(host)
+        if started is None:
+            started = host.need(Clock()).booted + unit.active_since
+        changed = newer(self.name, host, started, pending, self.restart_if_newer)
+        if unit.needs_reload:
             # systemd may have restarted the service by itself (Restart=) after its unit file changed, but with the old
             # version of the unit that it still had in memory.
             units = (*self._files, *(f"{file}.d" for file in self._files))
@@ -410,7 +384,7 @@ class CommandService(_Guarded):
         return f"service {self.name}"
 
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
-        return () if self.has_guards else roles_of_service("", self.name, self.process)
+        return () if self.has_guards else roles_of_names(self.name, self.process)
 
     @property
     def activates(self) -> frozenset[str]:
@@ -421,25 +395,33 @@ class CommandService(_Guarded):
         """The sh functions `as_user USER COMMAND…`, and `pid_of` and `running_user`, which fail without a process."""
         return HOST_PROCESSES + _PID_OF.format(process=quote(self.process), pid_file=quote(self.pid_file))
 
-    def probe(self) -> str:
-        user = 'echo "running_user=$(running_user)"\n' if self.user else ""
-        return (
-            f'{self.functions}pid=$(pid_of)\necho "pid=$pid"\n{user}'
-            f'if [ -n "$pid" ]; then\n{_PROBE_START}fi\n{watched(self.restart_if_newer)}'
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (FileText(self.pid_file), *file_times(self.restart_if_newer))
+
+    def process_on(self, host: HostFacts) -> ProcessDetails | None:
+        """Return the daemon's process, as `pid_of` finds it; None if there is none. Raises FactUnknown."""
+        pid = (text_of(host, self.pid_file) or "").rstrip("\n")
+        process = host.value(Process(int(pid))) if re.fullmatch("[0-9]+", pid) else None
+        if process is None or process.in_container or self.process not in process.command:
+            return None
+        return process
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        present = facts(state)
-        pid = present["pid"]
-        if bool(pid) != self.running:
-            current = f"running, pid {pid}" if pid else "not running"
-            return {"state": (current, "running" if self.running else "stopped")}
-        if not pid:
-            return {}
-        started = int(present["ticks"]) / int(present["hertz"])
-        changed = newer(self.name, state, started, pending, self.restart_if_newer)
-        differences = {"configuration": _outdated(changed)} if changed else {}
-        return differences | ({"user": (present["running_user"], self.user)} if self.user else {})
+        host = host_of(state)
+        process = self.process_on(host)
+        if process is None:
+            return {"state": ("not running", "running")} if self.running else {}
+        if not self.running:
+            return {"state": (f"running, pid {process.pid}", "stopped")}
+        differences = {}
+        if self.restart_if_newer:
+            started = started_at(host, process)
+            if changed := newer(self.name, host, started, pending, self.restart_if_newer):
+                differences["configuration"] = _outdated(changed)
+        if self.user:
+            differences["user"] = (process.user, self.user)
+        return differences
 
     def change(self, differences: Differences) -> Change:
         if "state" not in differences:

@@ -1,4 +1,4 @@
-"""The effective unit of a systemd service, the permissions of its files, and its running process.
+"""The effective unit of a systemd service, and the permissions of its files.
 
 `PackagedUnit` reports where the effective unit differs from the one in the package: drop-ins that the runbook did not
 write, another unit file in its place, a mask, and files that were edited in place. `SafePaths` removes the write
@@ -11,46 +11,20 @@ options'.
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, HostFile, PathStatus, RealPath
+from runbook.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
+from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.diff import Differences, unified_diff
-from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path
-from runbook.remote.probes import unit_properties, values
-from runbook.remote.ssh.shell import decoded, facts, quote
-from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
-
-
-def _any_case(word: str) -> str:
-    return "".join(f"[{char.upper()}{char}]" if char.isalpha() else char for char in word)
-
-
-_NAMES = [
-    _any_case(form)
-    for word in SECRET_WORDS
-    for form in dict.fromkeys((word, word.replace("_", "-"), word.replace("_", "")))
-]
-
-# The same names as in `mask_arguments`. Secrets are sent as hashes, so that they can be compared but never shown.
-HIDE = (
-    "\nhide() {\n  case $2 in\n    ("
-    + "|\\\n".join(f"*{name}*" for name in _NAMES)
-    + r""")
-      set -- "$1" "$(printf '%s' "$3" | sha256sum)"; set -- "$1" "secret:${2%% *}";;
-    (*) case $3 in (*[[:cntrl:]]*) set -- "$1" "$(printf '%s' "$3" | tr '\n' ' ')";; (*) set -- "$1" "$3";; esac;;
-  esac
-  printf '%s%s\n' "$1" "$2"
-}
-"""
-)
-"""Defines the sh function `hide TEXT NAME VALUE`: print TEXT and VALUE on one line; secrets are hashed."""
-
-
-def shown(value: str) -> str:
-    """Return a value that `hide` printed, with secrets masked."""
-    return MASK if value.startswith("secret:") else mask_arguments(value)
+from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
+from runbook.remote.ssh.shell import quote
+from runbook.secrets import mask_arguments
 
 
 class ReportOnlyStep(Step):
@@ -63,27 +37,6 @@ class ReportOnlyStep(Step):
 
 # the unit
 
-_PROBE_UNIT = """\
-unit={unit}
-rpm -q {package} >/dev/null 2>&1 && echo installed=yes
-file() {{
-  [ -e "$2" ] || return 0
-  path=$(readlink -f "$2"); owned=no; rpm -qf "$path" >/dev/null 2>&1 && owned=yes
-  echo "$1=$owned $(base64 -w 0 < "$path" 2>/dev/null) $path"
-}}
-rpm -ql {package} 2>/dev/null | grep -F "/systemd/system/$unit" | while IFS= read -r f; do
-  case $f in (*.d/*.conf) file packaged_dropin "$f";; (*.d) ;; (*) file packaged "$f";; esac
-done
-{properties}echo "LoadState=$load"; echo "NeedDaemonReload=$reload"
-file fragment "$fragment"
-for f in $dropins; do file dropin "$f"; done
-"""
-_PROBE_FILES = "rpm -V --nodeps {package} 2>/dev/null | sed 's/^/verify=/'\n"
-
-# `rpm -V` prints nine columns for a file, or `missing`. 5 stands for changed content, M for the mode, U and G for user
-# and group, L for a link, D for a device. A letter after the columns marks configuration (c), documentation (d), ghosts
-# (g), licences (l) and readmes (r).
-_VERIFY = re.compile(r"(missing|[.?SM5DLUGTP]{8,9})\s+(?:([cdglr])\s+)?(/.*?)(?:\s\(.*\))?")
 _PROGRAMS = ("/usr/", "/lib/", "/lib64/", "/bin/", "/sbin/", "/opt/")
 
 
@@ -96,10 +49,19 @@ class UnitFile:
     owned: bool
 
     @classmethod
-    def read(cls, output: str, kind: str) -> list[UnitFile]:
-        """Return the files of one kind from the output of the probe, with secrets masked."""
-        fields = (line.split(" ", 2) for line in values(output, kind))
-        return [cls(path, mask_arguments(decoded(text)), owned == "yes") for owned, text, path in fields]
+    def all_of(cls, host: HostFacts, paths: Iterable[str], packaged: Container[str] = ()) -> list[UnitFile]:
+        """Return those of the files that exist, by their real paths, with secrets masked. Raises FactUnknown.
+
+        rpm is not asked for the owner of the paths that are known to be `packaged`.
+        """
+        paths = list(paths)
+        host.load(fact for path in paths for fact in (FileText(path), RealPath(path)))
+        files = []
+        for file in host.existing(map(FileText, paths)):
+            path = host.need(RealPath(file.path))
+            owned = path in packaged or file.path in packaged or host.value(OwningPackage(path)) is not None
+            files.append(cls(path, mask_arguments(file.text) if file.kind == "file" else "", owned))
+        return files
 
     @property
     def added(self) -> str:
@@ -133,41 +95,49 @@ class PackagedUnit(ReportOnlyStep):
     def label(self) -> str:
         return f"unit of {self.unit}"
 
-    def probe(self) -> str:
-        name = self.unit if "." in self.unit else f"{self.unit}.service"
-        package = quote(self.package)
-        files = _PROBE_FILES.format(package=package) if self.verify else ""
-        properties = unit_properties(
-            name, load="LoadState", reload="NeedDaemonReload", fragment="FragmentPath", dropins="DropInPaths"
-        )
-        return files + _PROBE_UNIT.format(unit=quote(name), package=package, properties=properties)
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        verified = [ChangedFiles(self.package)] if self.verify else []
+        return (Unit(self.unit), PackageFiles(self.package), *verified)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if "installed" not in facts(state):  # the step of the package reports that
-            return None
-        differences = self.differences(state)
+        differences = self.differences(host_of(state))
         if not differences:
             return None
         return Change(
             f"{'; '.join(differences)}: the runbook leaves it as is", "".join(differences.values()), kept=True
         )
 
-    def differences(self, state: str) -> dict[str, str]:
-        """Return the differences from the packaged unit, each with its diff. `state` is the output of the probe."""
-        differences = dict([*self._unit_file(state), *self._dropins(state), *self._edited_files(state)])
-        if facts(state).get("NeedDaemonReload") == "yes":
+    def differences(self, host: HostFacts) -> dict[str, str]:
+        """Return the differences from the packaged unit, each with its diff. Raises FactUnknown."""
+        paths = host.value(PackageFiles(self.package))
+        if paths is None:  # the step of the package reports that
+            return {}
+        unit = host.value(Unit(self.unit)) or NO_UNIT
+        name = self.unit if "." in self.unit else f"{self.unit}.service"
+        shipped = [path for path in paths if f"/systemd/system/{name}" in path and not path.endswith(".d")]
+        drop_ins = [path for path in shipped if fnmatchcase(path, "*.d/*.conf")]
+        fragments = [unit.fragment] if unit.fragment and unit.load != "masked" else []
+        groups = (fragments, [path for path in shipped if path not in drop_ins], unit.drop_ins, drop_ins)
+        host.load(fact for group in groups for path in group for fact in (FileText(path), RealPath(path)))
+        fragment, packaged, in_use, packaged_drop_ins = (UnitFile.all_of(host, group, paths) for group in groups)
+
+        differences = dict(self._unit_file(fragment, next(iter(packaged), None)))
+        if unit.load == "masked":
+            undo = f"to undo: systemctl unmask {self.unit}"
+            differences[f"{self.unit} is masked ({undo})"] = f"+{self.unit} -> /dev/null\n"
+        differences |= self._dropins(in_use, packaged_drop_ins)
+        if self.verify:
+            differences |= self._edited_files(host.need(ChangedFiles(self.package)), fragment)
+        if unit.needs_reload:
             differences["systemd uses an older version of the unit (run `systemctl daemon-reload`)"] = ""
         return differences
 
     def _is_allowed(self, path: str) -> bool:
         return path.rpartition("/")[2] in self.allowed
 
-    def _unit_file(self, state: str) -> Iterator[tuple[str, str]]:
-        if facts(state).get("LoadState") == "masked":
-            yield f"{self.unit} is masked (to undo: systemctl unmask {self.unit})", f"+{self.unit} -> /dev/null\n"
-            return
-        packaged = next(iter(UnitFile.read(state, "packaged")), None)
-        for file in UnitFile.read(state, "fragment"):
+    def _unit_file(self, fragment: Sequence[UnitFile], packaged: UnitFile | None) -> Iterator[tuple[str, str]]:
+        for file in fragment:
             if file.owned or file.path == (packaged and packaged.path) or self._is_allowed(file.path):
                 continue
             if packaged is None:
@@ -176,23 +146,22 @@ class PackagedUnit(ReportOnlyStep):
             diff = unified_diff(packaged.path, packaged.text.encode(), file.text.encode())
             yield f"{file.path} shadows {packaged.path}", diff or f"+{file.path} (same content)\n"
 
-    def _dropins(self, state: str) -> Iterator[tuple[str, str]]:
-        dropins = {file.path: file for file in UnitFile.read(state, "dropin")}
+    def _dropins(self, in_use: Sequence[UnitFile], packaged: Sequence[UnitFile]) -> Iterator[tuple[str, str]]:
+        dropins = {file.path: file for file in in_use}
         for path, file in dropins.items():
             if not file.owned and path not in self.own and not self._is_allowed(path):
                 yield f"foreign drop-in {path}", file.added
-        for file in UnitFile.read(state, "packaged_dropin"):
+        for file in packaged:
             if file.path not in dropins:
                 yield f"the packaged drop-in {file.path} is disabled", f"-{file.path}\n"
 
-    def _edited_files(self, state: str) -> Iterator[tuple[str, str]]:
+    def _edited_files(self, changed: Iterable[ChangedFile], fragment: Sequence[UnitFile]) -> Iterator[tuple[str, str]]:
         """Return the programs and unit files of the package that were changed after its installation."""
-        units = {file.path: file for file in UnitFile.read(state, "fragment")}
-        for line in values(state, "verify"):
-            match = _VERIFY.fullmatch(line.strip())
-            if match is None or match[2] or not match[3].startswith(_PROGRAMS):
+        units = {file.path: file for file in fragment}
+        for file in changed:
+            flags, path = file.flags, file.path
+            if file.kind or not path.startswith(_PROGRAMS):
                 continue
-            flags, path = match[1], match[3]
             if path.endswith((".service", ".socket")) and self._is_allowed(path):
                 continue
             unit = units.get(path)
@@ -236,119 +205,25 @@ class SafePaths(StateStep):
     def label(self) -> str:
         return f"permissions of {self.name}"
 
-    def probe(self) -> str:
-        return (
-            f'set --\nfor p in {" ".join(map(quote, self.paths))}; do [ ! -e "$p" ] || set -- "$@" "$p"; done\n'
-            "[ $# -eq 0 ] || stat -L -c 'path=%a %U %n' \"$@\"\n"
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return [PathStatus(path) for path in self.paths]
+
+    def _files(self, host: HostFacts) -> list[HostFile]:
+        return [file for file in host.existing(map(PathStatus, self.paths)) if file.kind != "link"]
+
+    def _owners(self, host: HostFacts) -> tuple[str, ...]:
+        return self.owners
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        differences = {}
-        for line in values(state, "path"):
-            mode, owner, path = line.split(" ", 2)
-            differences[f"mode of {path}"] = (mode, f"{int(mode, 8) & ~0o022:o}")
-            differences[f"owner of {path}"] = (owner, owner if owner in self.owners else "root")
+        host = host_of(state)
+        differences, owners = {}, self._owners(host)
+        for file in self._files(host):
+            differences[f"mode of {file.path}"] = (f"{file.mode:o}", f"{file.mode & ~0o022:o}")
+            differences[f"owner of {file.path}"] = (file.owner, file.owner if file.owner in owners else "root")
         return differences
 
     def script(self, change: Change) -> str:
         commands = {"mode": "chmod go-w", "owner": "chown root"}
         parts = (action.partition(" of ") for action in change.actions)
         return "set -e\n" + "".join(f"{commands[attribute]} {quote(path)}\n" for attribute, _, path in parts)
-
-
-# the process
-
-_PROBE_COMMAND = """\
-systemctl show -p ExecStart,Environment {unit} 2>/dev/null | sed 's/^/unit_/'
-systemctl show -p EnvironmentFiles {unit} 2>/dev/null | sed -n 's/^EnvironmentFiles\\{{0,1\\}}=\\([^ ]*\\) .*/\\1/p' |
-  while IFS= read -r f; do if [ -f "$f" ]; then echo "unit_file=$(base64 -w 0 < "$f")"; fi; done
-pid=$(systemctl show -p MainPID {unit} 2>/dev/null | sed -n 's/^MainPID=//p')
-[ "${{pid:-0}}" = 0 ] || process "$pid" -
-"""
-_SHELLS = frozenset({"sh", "bash", "dash", "env"})
-
-
-def command_probe(unit: str) -> str:
-    """Return the sh text that prints the command of a unit and that of its process, for `other_command`."""
-    return PROCESS + _PROBE_COMMAND.format(unit=quote(unit))
-
-
-def other_command(state: str) -> tuple[list[str], list[str]] | None:
-    """Return the options of the running process and those configured in its unit, or None if they are the same.
-
-    `state` is the output of `command_probe`. Also returns None if there is no process, or if the unit runs a shell: the
-    command line of the process may then differ from the unit's.
-    """
-    present = facts(state)
-    match = re.search(r"argv\[\]=(.*?) ; (?:ignore_errors|flags)=", present.get("unit_ExecStart", ""))
-    running = values(state, "runs")
-    if match is None or not running:
-        return None
-    texts = [present.get("unit_Environment", ""), *map(decoded, values(state, "unit_file"))]
-    given = expanded(match[1].split(), assignments("\n".join(texts).splitlines()))
-    if given[0].rpartition("/")[2] in _SHELLS:
-        return None
-    options, desired = _options(running), _options(given)
-    if mask_arguments(" ".join(options)) == mask_arguments(" ".join(desired)):  # secrets of the process are hashes
-        return None
-    return options, desired
-
-
-def assignments(lines: Iterable[str]) -> dict[str, str]:
-    """Parse variables as systemd does in Environment= and in an EnvironmentFile."""
-    words = (word for line in lines if not line.lstrip().startswith(("#", ";")) for word in split_words(line))
-    return dict(word.split("=", 1) for word in words if re.match(r"\w+=", word))
-
-
-def expanded(command: Iterable[str], variables: Mapping[str, str]) -> list[str]:
-    """Replace variables in the words of a command as systemd does: `$X` is split into words, `${X}` is not."""
-    words: list[str] = []
-    for word in command:
-        if whole := re.fullmatch(r"\$(\w+)", word):
-            words += split_words(variables.get(whole[1], ""))
-        else:
-            words.append(re.sub(r"\$\{(\w+)\}", lambda name: variables.get(name[1], ""), word))
-    return words
-
-
-def _options(words: Sequence[str]) -> list[str]:
-    """Return the words from the first option on. The words before it may differ between the unit and its process."""
-    first = next((place for place, word in enumerate(words) if word.startswith("-")), len(words))
-    return " ".join(words[first:]).split()
-
-
-def split_words(line: str) -> list[str]:
-    """Split a line of a unit at blanks outside of quotes."""
-    try:
-        return shlex.split(line)
-    except ValueError:  # an unclosed quotation mark
-        return line.split()
-
-
-# The words of a command line are separated by null bytes; a newline in a word becomes a blank. `hidden` holds the name
-# of an option whose value is the next word.
-PROCESS = (
-    HIDE
-    + r"""
-process() {
-  [ -r "/proc/$1/cmdline" ] || return 0
-  hidden=
-  tr '\n\0' ' \n' 2>/dev/null < "/proc/$1/cmdline" | while IFS= read -r word; do
-    case $word in
-      (-*=*) hidden=; hide "runs=${word%%=*}=" "${word%%=*}" "${word#*=}";;
-      (-*) hidden=$word; printf 'runs=%s\n' "$word";;
-      (*) hide runs= "$hidden" "$word"; hidden=;;
-    esac
-  done
-  tr '\n\0' ' \n' 2>/dev/null < "/proc/$1/environ" | grep -E "^($2)=" | while IFS= read -r word; do
-    hide "environ=${word%%=*} " "${word%%=*}" "${word#*=}"
-  done
-  sed -n 's/^Max open files *\([^ ]*\) .*/files=\1/p' "/proc/$1/limits" 2>/dev/null
-}
-"""
-)
-"""Defines the sh function `process PID NAMES`.
-
-It prints the command line of a process, one word per line (`runs=`), the variables of its environment whose names match
-the extended regular expression NAMES (`environ=NAME VALUE`), and its limit of open files (`files=`).
-"""

@@ -14,7 +14,8 @@ from typing import Any
 from given_facts import Printed
 from local_host import LocalHost
 
-from runbook.facts.docker import DockerInfo, InspectedContainer, RunningContainers
+from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.remote.hosts import Output

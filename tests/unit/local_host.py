@@ -76,8 +76,10 @@ class LocalHost:
     def probe(self, step: Step) -> str:
         """Return the state that the step's probe prints."""
         frame = self.run(Piece("probe", step.probe(), short=True))["probe"]
+        host = self.facts()
+        host.load(step.needed_facts)
         assert (frame.status, frame.err) == (0, ""), frame
-        return ProbedState(frame.out, self.facts())
+        return ProbedState(frame.out, host)
 
     def facts(self) -> HostFacts:
         """Begin a reading of this machine."""

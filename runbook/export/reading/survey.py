@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 
 from runbook.export.model import ImageFacts, TaskSockets
 from runbook.facts import FactUnknown, Found, HostFacts, Unknown
-from runbook.facts.docker import ContainerDetails, InspectedImage, RunningContainers, running_containers
+from runbook.facts.containers import ContainerDetails, RunningContainers, running_containers
+from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import ListeningSockets
-from runbook.facts.processes import TASK_ID, Processes, ProcessTable
+from runbook.facts.processes import TASK_ID, Environments, Processes
 from runbook.facts.system import ReaderId
 
 if TYPE_CHECKING:
@@ -40,12 +41,13 @@ class SlaveSurvey:
 
 def survey_of(host: HostFacts) -> SlaveSurvey:
     """Return what one slave shows. Raises FactUnknown: a part of the answer would make open ports look closed."""
-    host.load([ReaderId(), ListeningSockets(), Processes(), RunningContainers()])
+    host.load([ReaderId(), ListeningSockets(), Processes(), Environments(), RunningContainers()])
     if host.value(ReaderId()) != 0:
         raise FactUnknown(ListeningSockets.program, "only root can list the sockets of all tasks")
-    table = host.value(Processes()) or ProcessTable({})
+    table = host.need(Processes())
+    environments = host.need(Environments())
     containers = _containers_of_tasks(host)
-    tasks = {process.pid: task for process in table.processes.values() if (task := process.environment.get(TASK_ID))}
+    tasks = {pid: task for pid in environments.words if (task := environments.variables(pid).get(TASK_ID))}
     tasks |= {container.pid: task for task, container in containers.items()}
 
     survey = SlaveSurvey({task: set() for task in tasks.values()}, _images(host, containers))

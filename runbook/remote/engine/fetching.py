@@ -8,41 +8,50 @@ from functools import partial
 from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RunbookError
+from runbook.facts.cache import cache
 from runbook.facts.fact import AnyFact, Fetched, Unknown
 from runbook.facts.host import FactBatch, HostFacts
 from runbook.remote.modes import Mode
-from runbook.remote.queries import probe_pieces
-from runbook.remote.readings import readings
-from runbook.remote.ssh.session import DeadlinePassed, SshSession
-from runbook.remote.ssh.shell import Frame, quote
+from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, SshSession
+from runbook.remote.ssh.shell import Frame, Piece, quote
 
 GRACE = 10.0
 """Seconds that an execution may take beyond the time limits of its scripts."""
 
+MAX_RECONNECTS = 2
+"""Maximum number of times that a call reconnects to a host after a lost connection."""
+
 
 def host_facts(session: SshSession, mode: Mode) -> HostFacts:
-    """Begin a reading of a host. In mode `apply` every fact is fresh; otherwise it may have been read ahead."""
-    return HostFacts(partial(fetch, session), lambda fact: readings.fact(session, fact, mode))
+    """Begin a reading of a host. In mode `apply` every fact is fresh; otherwise it may come from the cache."""
+    kept = None if mode is Mode.APPLY else cache.of(session)
+    return HostFacts(partial(fetch, session), session.name, kept)
 
 
 def script_of(batch: FactBatch) -> str:
     """Return the sh text that runs the script of a batch with its arguments, under its time limit."""
     arguments = " ".join(map(quote, batch.arguments))
-    return f"timeout -k 2 {batch.kind.seconds} sh -c {quote(batch.kind.script)} sh {arguments}\n"
+    return f"exec timeout -k 2 {batch.kind.seconds} sh -c {quote(batch.kind.script)} sh {arguments}\n"
 
 
-def fetch(session: SshSession, batches: Sequence[FactBatch]) -> dict[FactBatch, Fetched | Unknown]:
+def _piece(key: str, batch: FactBatch) -> Piece:
+    return Piece(key, script_of(batch), short=True)
+
+
+def fetch(
+    session: SshSession, batches: Sequence[FactBatch], reconnects: int = MAX_RECONNECTS
+) -> dict[FactBatch, Fetched | Unknown]:
     """Run the scripts of batches in one execution. Raises nothing: without a result, the answer is `Unknown`."""
-    pieces = probe_pieces({str(number): (script_of(batch), ()) for number, batch in enumerate(batches)})
+    pieces = [_piece(str(number), batch) for number, batch in enumerate(batches)]
     deadline = time.monotonic() + GRACE + sum(batch.kind.seconds for batch in batches)
     try:
         frames = session.execute(pieces, deadline).frames
-    except HostUnreachable as error:
+    except RunbookError as error:
+        if isinstance(error, ConnectionLost) and reconnects:
+            return fetch(session, batches, reconnects - 1)
         if isinstance(error, DeadlinePassed) and error.transcript.frames:
             return _around_the_hung_one(session, batches, list(error.transcript.frames.values()))
         return dict.fromkeys(batches, Unknown(error.message, error))
-    except RunbookError as error:
-        return dict.fromkeys(batches, Unknown(error.message))
     return {batch: _fetched(frames[piece.key]) for batch, piece in zip(batches, pieces, strict=True)}
 
 
@@ -53,6 +62,10 @@ def _around_the_hung_one(
     ended = takewhile(lambda frame: frame.status is not None, frames[:-1])
     results: dict[FactBatch, Fetched | Unknown] = dict(zip(batches, map(_fetched, ended), strict=False))
     hung, *later = batches[len(results) :]
+    try:
+        session.execute([], time.monotonic() + GRACE)
+    except HostUnreachable as error:  # the whole host fell silent: its program is not to blame
+        return results | dict.fromkeys((hung, *later), Unknown(error.message, error))
     results[hung] = hung.hung
     if later:
         results |= fetch(session, later)
@@ -72,11 +85,12 @@ class PendingFacts:
         self._batches = {f"fact{number}-{suffix}": batch for number, batch in enumerate(host.lacking(facts))}
 
     @property
-    def scripts(self) -> dict[str, str]:
-        """The scripts to run, by their keys."""
-        return {key: script_of(batch) for key, batch in self._batches.items()}
+    def pieces(self) -> list[Piece]:
+        """The scripts to run."""
+        return [_piece(key, batch) for key, batch in self._batches.items()]
 
     def take(self, frames: Mapping[str, Frame]) -> HostFacts:
         """Return the reading with the answers in the frames of these scripts, all of which have ended."""
-        self._host.take({batch: _fetched(frames[key]) for key, batch in self._batches.items()})
+        batches, self._batches = self._batches, {}
+        self._host.take({batch: _fetched(frames[key]) for key, batch in batches.items()})
         return self._host

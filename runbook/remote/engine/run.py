@@ -1,11 +1,11 @@
 """The life cycle of steps on one host: probe, plan, change, and probe again, in as few executions as possible.
 
-The first execution of a script on the host probes all steps, which share their queries (`queries.py`). The next one
-makes the changes, and probes each step again after its change.
+To probe a step is to fetch its facts and to run its probe, if it has one. The first execution of a script on the host
+probes all steps, which share their facts. The next one makes the changes, and probes each step again after its change.
 
 A *wave* consists of the steps that can be planned from what is known now. It ends before a step whose current state a
 pending change may alter, such as a file that a package may install. That step is probed at the end of the wave's
-execution, and the next wave is planned from the output. A host without differences costs one execution.
+execution, and the next wave is planned from the output. A fact that only another one leads to costs an execution more.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import emit_progress
@@ -20,12 +21,10 @@ from runbook.facts.host import HostFacts
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.choices import Choices, of_step, record_choice
-from runbook.remote.engine.fetching import PendingFacts, host_facts
+from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
 from runbook.remote.engine.prediction import unknown_until
-from runbook.remote.engine.step import ANYTHING, Change, ProbedState, Step
+from runbook.remote.engine.step import ANYTHING, NO_PROBE, Change, ProbedState, Step, host_of, planning_on
 from runbook.remote.modes import Mode, Status
-from runbook.remote.queries import Queries, probe_pieces
-from runbook.remote.readings import readings
 from runbook.remote.results import BAD, StepResult
 from runbook.remote.ssh.relay import NOTICE, Delivery
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
@@ -33,9 +32,6 @@ from runbook.remote.ssh.shell import Frame, Piece, Transcript, question, quote
 from runbook.remote.ssh.state_directory import Upload, state_path
 from runbook.remote.ssh.uploads import artifact_size, placing, reporting
 from runbook.secrets import mask
-
-MAX_RECONNECTS = 2
-"""Maximum number of times that a call reconnects to a host after a lost connection."""
 
 NOTHING: frozenset[str] = frozenset()
 
@@ -67,15 +63,14 @@ class _StepRun:
         """The change to make, or None if there is none or it is only reported (`Change.kept`)."""
         return self.change if self.change is not None and not self.change.kept else None
 
-    def probe(self) -> str:
-        """Return the sh text of the step's probe."""
-        return self.step.probe()
+    @property
+    def probe(self) -> Piece:
+        """The step's probe."""
+        return Piece(f"probe-{self.index}", question(self.step.probe()), short=True)
 
     def read(self, frame: Frame, host: HostFacts) -> None:
         """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
-        self.state, self.error = frame.out, None
-        if self.step.needed_facts:
-            self.state = ProbedState(frame.out, host)
+        self.state, self.error = ProbedState(frame.out, host), None
         if frame.status:
             output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
             self.error = StepFailed(f"could not determine the current state: {output}")
@@ -88,10 +83,18 @@ class _StepRun:
         """
         if self.error is not None:
             raise self.error
-        change = self.step.plan(self.state, touched)
+        with planning_on(host_of(self.state)):
+            change = self.step.plan(self.state, touched)
         for upload in change.uploads if change else ():
             artifact_size(upload)
         return change
+
+    def plan_ahead(self, touched: frozenset[str]) -> Change | None:
+        """Return what `Step.plan_ahead` returns for the last probed state."""
+        if self.error is not None:
+            return None
+        with planning_on(host_of(self.state)):
+            return self.step.plan_ahead(self.state, touched)
 
 
 @dataclass
@@ -204,7 +207,8 @@ class HostRun:
         """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
         replaced = False
         for run in self._left:
-            step = self.with_guards(run.step, run.state) if self.with_guards else run.step
+            with planning_on(host_of(run.state)):
+                step = self.with_guards(run.step, run.state) if self.with_guards else run.step
             replaced |= step is not run.step
             run.step = step
         return replaced
@@ -294,8 +298,8 @@ class HostRun:
 
     def _pieces(self) -> list[Piece]:
         """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
-        pieces = []
-        for run in self._left:
+        pieces, left = [], self._left
+        for position, run in enumerate(left):
             if run in self._wave and (change := run.pending) is not None:
                 run.attempted = change
                 for upload in change.uploads:
@@ -304,11 +308,23 @@ class HostRun:
                     run.notes += filter(None, [note])
                     pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
                 pieces.append(Piece(f"change-{run.index}", run.step.script(change), must_succeed=True))
-            run.fetching = PendingFacts(host_facts(self.session, self.mode), run.step.needed_facts, run.index)
-            scripts = run.fetching.scripts | {f"probe-{run.index}": run.probe()}
-            pieces += [Piece(key, question(script), short=True) for key, script in scripts.items()]
+            if position == 0 or self._changes(run):  # the steps up to the next change share one reading
+                fetching = self._fetching(
+                    [run, *takewhile(lambda later: not self._changes(later), left[position + 1 :])]
+                )
+                pieces += fetching.pieces
+            run.fetching = fetching
+            pieces.append(run.probe)
         self.deliveries.clear()
         return pieces
+
+    def _changes(self, run: _StepRun) -> bool:
+        return run in self._wave and run.pending is not None
+
+    def _fetching(self, runs: Sequence[_StepRun]) -> PendingFacts:
+        """Begin a new reading of the host, with the facts of these steps."""
+        needed = (fact for run in runs for fact in run.step.needed_facts)
+        return PendingFacts(host_facts(self.session, self.mode), needed, runs[0].index if runs else 0)
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         ended = 0
@@ -325,23 +341,15 @@ class HostRun:
         return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)
 
     def _probe(self, exclusive: bool = False) -> None:
-        """Probe the remaining steps that were not read ahead. If the connection breaks, reconnect and probe again."""
-        needing = [run for run in self._left if run.step.needed_facts]
-        needed = (fact for run in needing for fact in run.step.needed_facts)
-        fetching = PendingFacts(host_facts(self.session, self.mode), needed, needing[0].index if needing else 0)
-        scripts: dict[str, tuple[str, Queries]] = {key: (script, ()) for key, script in fetching.scripts.items()}
+        """Probe the remaining steps. If the connection breaks, reconnect and probe again."""
+        fetching = self._fetching(self._left)
+        pieces = fetching.pieces + [probe for run in self._left if (probe := run.probe).text != NO_PROBE]
         frames: dict[str, Frame] = {}
-        for run in self._left:
-            script = run.probe()
-            if reading := readings.answer(self.session, script, self.mode):
-                frames[f"probe-{run.index}"] = reading.frame
-            else:
-                scripts[f"probe-{run.index}"] = (script, run.step.queries)
-        if scripts or not self._left:  # without any step, the execution still shows that the host answers
-            frames |= self._execute_again_if_lost(probe_pieces(scripts), exclusive).frames
+        if pieces or exclusive or not self._left:  # without any step, the execution still shows that the host answers
+            frames = self._execute_again_if_lost(pieces, exclusive).frames
         host = fetching.take(frames)
         for run in self._left:
-            run.read(frames[f"probe-{run.index}"], host)
+            run.read(frames.get(f"probe-{run.index}", Frame()), host)
 
     def _execute_again_if_lost(self, pieces: Sequence[Piece], exclusive: bool) -> Transcript:
         while True:
@@ -371,7 +379,7 @@ class HostRun:
             altered_by = _altered_by(run.step, pending)
             if altered_by is not None and self.mode is Mode.APPLY:
                 for later in self._left[len(self._wave) :]:
-                    if not later.error and (change := later.step.plan_ahead(later.state, frozenset(pending))):
+                    if change := later.plan_ahead(frozenset(pending)):
                         self.ahead.append((later.step, change))
                 break
             error = None
@@ -447,7 +455,7 @@ class HostRun:
         """Set the result of a step from its last probe. Return False if the step failed."""
         try:
             run.change = run.plan()
-        except (StepFailed, HostUnreachable) as error:  # its plan may have asked for a further fact
+        except RunbookError as error:  # its plan may have asked for a further fact
             made = "the change was made, but is not confirmed: " if run.attempted else ""
             self._finish(run, Status.FAILED, f"{made}{error}")
             return False

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Self
 
-from runbook._released import released_names
+from runbook._released import released_members, released_names
 from runbook.errors import StepFailed
 from runbook.facts.fact import AnyFact
 from runbook.facts.host import HostFacts
 from runbook.remote.diff import ABSENT, Differences, before_after
 from runbook.remote.gates.request import GateRequest
-from runbook.remote.queries import Queries
 from runbook.remote.ssh.state_directory import Upload
 
 if TYPE_CHECKING:
@@ -108,8 +109,13 @@ class Change:
         return [line[1:] for line in self.diff.splitlines() if line.startswith("+")]
 
 
+NO_PROBE = ": it plans from facts\n"
+"""The probe of a step that needs none."""
+
+
+@released_members
 class Step(ABC):
-    """The desired state of one thing on a host."""
+    """The desired state of one thing on a host. It learns the current state from facts (`host_of`), or by a `probe`."""
 
     @property
     def touches(self) -> frozenset[str]:
@@ -127,13 +133,8 @@ class Step(ABC):
         return frozenset()
 
     @property
-    def queries(self) -> Queries:
-        """The queries that this probe shares with other probes. If an answer is missing, it runs its own command."""
-        return ()
-
-    @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that are fetched with the probe, also directly after the change (see `ProbedState`)."""
+        """The facts that are fetched at once with those of the other steps, also directly after the change."""
         return ()
 
     @property
@@ -141,13 +142,13 @@ class Step(ABC):
     def label(self) -> str:
         """The subject of the step in a few words, the same on every host."""
 
-    @abstractmethod
     def probe(self) -> str:
-        """Return the sh text that prints the current state. It changes nothing."""
+        """Return the sh text that prints what no fact shows of the current state. It changes nothing."""
+        return NO_PROBE
 
     @abstractmethod
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        """Return the change from `state`, the output of the probe, to the desired state; None if nothing differs.
+        """Return the change from `state` (see `ProbedState`) to the desired state; None if nothing differs.
 
         `pending` holds the paths that earlier steps of the same call will change. Raises StepFailed if the step must
         not touch what is there, such as a directory in the place of a file.
@@ -167,7 +168,7 @@ class Step(ABC):
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
         """Return the roles whose daemon this step may start, stop or replace without having that daemon's guards.
 
-        `state` is the output of the probe. `Hosts` gives such a step the guards, gates and order of the daemon.
+        `state` is as for `plan`. `Hosts` gives such a step the guards, gates and order of the daemon.
         """
         return ()
 
@@ -185,7 +186,7 @@ class Step(ABC):
 
 
 class ProbedState(str):
-    """The `state` of a step that has `needed_facts`: the output of its probe, and in `host` the facts of that moment.
+    """The `state` of a step: the output of its probe, and in `host` the facts of that moment.
 
     A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution.
     """
@@ -201,32 +202,33 @@ class ProbedState(str):
         return str, (str(self),)  # a copy is plain text: facts may contain secrets, and belong to a connection
 
 
-def part_of(state: str, text: str) -> str:
-    """Return `text`, a part of `state`, with the facts that `state` has. For a step that wraps others."""
-    if isinstance(state, ProbedState):
-        return ProbedState(text, state.host)
-    return text
+_planning: ContextVar[HostFacts | None] = ContextVar("planning", default=None)
 
 
-class FactStep(Step):
-    """A step that has no probe of its own, and plans from facts."""
+@contextmanager
+def planning_on(host: HostFacts) -> Iterator[None]:
+    """Let `host_of` find the host also for a step that another one plans with a part of its state."""
+    token = _planning.set(host)
+    try:
+        yield
+    finally:
+        _planning.reset(token)
 
-    @property
-    @abstractmethod
-    def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts from which it plans; at least one."""
 
-    def probe(self) -> str:
-        return ":\n"
+def host_of(state: str) -> HostFacts:
+    """Return the facts in the `state` of a step. Raises StepFailed for plain text."""
+    host = state.host if isinstance(state, ProbedState) else _planning.get()
+    if host is None:
+        raise StepFailed("this step plans from the facts of a host, not from text", "give the step to `Hosts.apply`")
+    return host
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if not isinstance(state, ProbedState):
-            raise StepFailed(f"'{self.label}' cannot be planned from text", "give the step to `Hosts.apply`")
-        return self.plan_from(state.host, pending)
 
-    @abstractmethod
-    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Like `plan`. Read facts with `HostFacts.value`, so that an unknown one fails the step."""
+def state_on(host: HostFacts, step: Step) -> ProbedState:
+    """Return the state of a step that has no probe, to plan it without the engine."""
+    if step.probe() != NO_PROBE:
+        raise ValueError(f"'{step.label}' has a probe: give the step to `Hosts.apply`")
+    host.load(step.needed_facts)
+    return ProbedState("", host)
 
 
 class StateStep(Step):

@@ -18,9 +18,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from runbook._released import released_names
+from runbook.facts.docker import LEAVE_STOPPED
 from runbook.facts.lines import Facts as Facts
 from runbook.facts.lines import facts as facts
-from runbook.hashing import sha256
 
 # Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end line
 # of a piece and the begin line of the next one are written together; the output of a short piece is part of the same
@@ -82,30 +82,14 @@ def heredoc(data: bytes) -> str:
     return f"<<'_END_'\n{encoded}_END_"  # base64 has no underscore
 
 
-SHARED: dict[str, str] = {}
-"""The commands that scripts share, by the name of the sh variable that may hold their output."""
-
-
 def shared(command: str) -> str:
-    """Return sh text that prints the output of `command`. The probes of one execution run it once (`queries.py`).
-
-    The command may run before the probe, whatever conditions surround it. So it must change nothing, use no variable
-    or function of the probe, and define none for it. If it fails there, it runs again in its place.
-    """
-    name = _variable_for(command)
-    replay = f"""[ -z "${name}" ] || printf '%s\\n' "${name}\""""
-    return f'if [ -n "${{{name}+y}}" ]; then {replay}; else\n{command.strip()}\nfi'
+    """To be deleted with its last caller."""
+    return command.strip()
 
 
 def shared_value(command: str) -> str:
-    """Return `$(command)` for the right side of an assignment, shared as by `shared`."""
-    return f"${{{_variable_for(command)}-$({command})}}"
-
-
-def _variable_for(command: str) -> str:
-    name = f"_s{sha256(command.encode())[:16]}"
-    SHARED[name] = command
-    return name
+    """To be deleted with its last caller."""
+    return f"$({command})"
 
 
 def question(script: str) -> str:
@@ -113,17 +97,7 @@ def question(script: str) -> str:
 
     If systemd listens on Docker's socket, any client that connects starts Docker (systemd.socket(5)).
     """
-    return f"{_LEAVE_STOPPED}{script}" if "docker" in script and script != _DOCKER_UNITS else script
-
-
-_DOCKER_UNITS = "systemctl is-active docker.socket docker.service 2>/dev/null || :"
-_LEAVE_STOPPED = f"""\
-_activity={shared_value(_DOCKER_UNITS)}
-case $_activity in
-  (active?active|active?activating|active?reloading) ;;
-  (active*) export DOCKER_HOST=unix:///run/docker-is-stopped;;
-esac
-"""
+    return f"{LEAVE_STOPPED}{script}" if "docker" in script else script
 
 
 @dataclass(frozen=True)

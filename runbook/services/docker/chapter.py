@@ -4,20 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cached_property
 from typing import ClassVar
 
 import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
-from runbook.facts.docker import DockerInfo, RunningContainers
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
@@ -27,8 +25,7 @@ from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
-from runbook.services.mesos.flags import SLAVE, directories
-from runbook.services.versions import inventory
+from runbook.services.mesos.flags import SLAVE
 from runbook.services.versions.order import review_route
 from runbook.site import HostParameters
 from runbook.site.app_chapters import CLOCK, demonstrates
@@ -59,18 +56,6 @@ class DockerHosts(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts with the role docker."""
         return self.hosts("docker")
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        site = self.site
-        if "docker" not in host.roles:
-            return
-        if site.docker.version:
-            yield inventory.question(site)
-        yield from (steps.install(site, host), *steps.drift(site), steps.service(site), *steps.image_steps(site, host))
-        yield from (DockerInfo(), RunningContainers(), client.containers_on, tables.IMAGES)
-        if "mesos_slave" in host.roles:
-            yield from slaves.expected_reads(site, host)
-        yield directories(site, SLAVE, "work_dir", "log_dir").probe(partial(diagnose.question, site))
 
     # 5.1 and 5.2
 

@@ -18,7 +18,8 @@ from typing import Any, Self
 import pandas as pd
 
 from runbook.facts import FactAnswer, Found, HostFacts, Missing, Unknown
-from runbook.facts.docker import DockerInfo, DockerReport, ListedContainer, running_containers
+from runbook.facts.containers import ListedContainer, running_containers
+from runbook.facts.docker import DockerInfo, DockerReport
 from runbook.facts.processes import TASK_ID
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import INSPECT_EACH, values

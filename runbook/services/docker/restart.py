@@ -17,6 +17,7 @@ from runbook.remote.engine.step import Change
 from runbook.remote.probes import values
 from runbook.remote.ssh.shell import facts
 from runbook.services.common.daemon.flags import ACTIVATE, DROP
+from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.docker.client import SETTINGS
@@ -24,12 +25,11 @@ from runbook.services.docker.settings import PROBE as SETTINGS_PROBE
 from runbook.services.docker.settings import DaemonSettings
 from runbook.services.versions.routes import Hop
 from runbook.services.versions.table import VersionRange
-from runbook.steps.units import shown
 
 _PROGRAM = "dockerd?(-current|-latest)?"
 QUERY = LaunchQuery("docker", _PROGRAM, "daemon|(.*/)?dockerd(-current|-latest)?", f".*/s?bin/{_PROGRAM}")
 
-PROBE = QUERY.probe + SETTINGS_PROBE
+PROBE = SETTINGS_PROBE
 """The sh text whose output `DockerRestart.read` reads."""
 
 PACKAGE_PROBE = r"""

@@ -6,18 +6,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
+from runbook.facts.packages import InstalledPackage
 from runbook.remote.checks import Precondition
-from runbook.remote.engine.step import ANYTHING, Change, Step, part_of
-from runbook.remote.queries import Queries
-from runbook.remote.ssh.shell import facts
+from runbook.remote.engine.step import ANYTHING, Change, Step, host_of, state_on
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.steps import ConfiguredDaemon
 from runbook.services.versions.routes import UPGRADE
 from runbook.steps import CommandService, Service
 from runbook.steps.services import interrupts
 
-SEPARATOR = "--- the state of the daemon"
 _REQUEST = state_path("requested-restart")
 """No such file exists. A service that watches it plans a restart if it is pending."""
 _HARMLESS = frozenset({"enable", "disable", "disable --runtime"})
@@ -65,28 +64,24 @@ class JudgedStep(Step):
         return self.step.activates
 
     @property
-    def queries(self) -> Queries:
-        return self.step.queries
-
-    @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*self.step.needed_facts, *self.judge.needed_facts)
 
     def probe(self) -> str:
-        return f"(\n{self.step.probe()}\n) || exit 1\necho\necho '{SEPARATOR}'\n{self.judge.probe()}"
+        return self.step.probe()
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        own, _, daemon = (part_of(state, text) for text in state.partition(f"\n{SEPARATOR}\n"))
-        change, self._judged = self.step.plan(own, pending), None
+        host = host_of(state)
+        change, self._judged = self.step.plan(state, pending), None
         if change is None or change.kept or (change.actions and _HARMLESS.issuperset(change.actions)):
             return change
         if self.refusal:
             raise StepFailed(*self.refusal)
         if _is_service(self.judge) and not _is_service(self.step):  # a package whose scriptlets may restart the daemon
-            if not facts(own).get("installed"):
+            if not _is_installed(self.step, host):
                 return change
             change = change.with_gate(UPGRADE, change.summary)
-        judged = self.judge.plan(daemon, pending | {_REQUEST})
+        judged = self.judge.plan(state_on(host, self.judge), pending | {_REQUEST})
         if judged is None or judged.kept or (interrupts(change) and not interrupts(judged)):
             raise StepFailed(
                 f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
@@ -94,7 +89,7 @@ class JudgedStep(Step):
             )
         self._judged = judged
         if judged.chosen != change.chosen and judged.chosen:  # the step must install the version that was judged
-            change = self.step.with_choice(judged.chosen).plan(own, pending) or change
+            change = self.step.with_choice(judged.chosen).plan(state, pending) or change
         for position, gate in enumerate(judged.gates):
             change = change.with_gate(gate, "" if position else judged.consequence)
         return change.covering(*judged.covered_gates)
@@ -104,7 +99,7 @@ class JudgedStep(Step):
         if ANYTHING in pending or pending.isdisjoint(self.activates):
             return None
         try:
-            self.step.plan(part_of(state, state.partition(SEPARATOR)[0]), pending)
+            self.step.plan(state, pending)
         except StepFailed:  # the pending change may remove the cause, such as a missing unit; if not, `plan` reports it
             return None
         return self.plan(state, pending)
@@ -121,6 +116,11 @@ class JudgedStep(Step):
 
     def script(self, change: Change) -> str:
         return (self.prelude if self._judged else "") + self.step.script(change)
+
+
+def _is_installed(step: Step, host: HostFacts) -> bool:
+    """Return whether the host already has the package of a step, in any version."""
+    return bool(host.existing(fact for fact in step.needed_facts if isinstance(fact, InstalledPackage)))
 
 
 def _is_service(step: Step) -> bool:

@@ -21,7 +21,6 @@ from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
@@ -43,7 +42,6 @@ from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.mesos.host_names import host_names
-from runbook.services.versions import inventory
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
@@ -96,14 +94,6 @@ class MarathonChapter(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts that run Marathon."""
         return self.hosts("marathon")
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        if "marathon" in host.roles:
-            yield inventory.question(self.site)
-            yield _VERSIONS.format(package=quote(self.site.marathon.package))
-            yield steps.flag_source(self.site).probe
-            yield self._package()
-            yield from self._start_steps(host)
 
     # 4.1
 

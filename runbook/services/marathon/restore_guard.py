@@ -9,13 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText
+from runbook.facts.files import PathStatus
 from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import unified_diff
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.step import Change, host_of
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.common.zookeeper_session import session_of
 from runbook.site import Site
@@ -50,9 +49,10 @@ class BlockStartForRestore(BlockUnitStart):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        return (FileText(self.path), Unit(self.unit))
+        return (PathStatus(self.path), Unit(self.unit))
 
-    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        host = host_of(state)
         unit = host.value(Unit(self.unit))
         is_in_effect = unit is None or unit.load != "loaded" or self.path in unit.drop_ins
         if self.exists_on(host) and is_in_effect:

@@ -144,6 +144,7 @@ def flag_source(site: Site) -> FlagSource:
         implied={"http_port": str(PORT)},
         znodes={"master": MESOS, "zk": MARATHON},
         passed_as="MARATHON_CMD_",
+        environment_files=(ENVIRONMENT,),
     )
 
 

@@ -19,7 +19,6 @@ from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
@@ -38,7 +37,6 @@ from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table, slaves_table
 from runbook.services.syslog import steps as syslog
-from runbook.services.versions import inventory
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.site import HostParameters, Role
 from runbook.views.tables import Table
@@ -73,15 +71,6 @@ class MesosChapter(Chapter):
     def log_name(self) -> str:
         """The name under which the program logs: Apache's package runs the slave as mesos-agent."""
         return program_of(self.site, self.program)
-
-    def _common_reads(self, milestones: logs.Milestones) -> Reads:
-        """Yield what both chapters read of a member: its package, flags and logs."""
-        yield inventory.question(self.site)
-        yield from steps.install(self.site)
-        yield _VERSIONS.format(package=quote(self.site.mesos.package), program=self.program)
-        yield flag_source(self.program, self.site).probe
-        yield self._logs.probe(partial(logs.links_probe, program=self.log_name))
-        yield self._logs.probe(partial(logs.milestones_probe, program=self.log_name, milestones=milestones))
 
     def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
@@ -136,17 +125,6 @@ class MesosMasters(MesosChapter):
     needs = ("mesos_master",)
     parameters = MesosChapter.parameters | {"active_checks"}
     program = MASTER
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        site = self.site
-        if syslog.ROLES.intersection(host.roles):
-            yield from syslog.steps(site)
-        if "mesos_master" in host.roles:
-            yield from self._common_reads(ELECTION)
-            for step in (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site)):
-                yield replace(step, in_force=site.mesos.master.work_dir) if isinstance(step, steps.WorkDir) else step
-            yield from self._start_steps(host, leaderless=False)
-            yield logs.last_lines_probe(site.syslog.log_dir, syslog.programs_of(site), _LINES)
 
     @section("2.1", "Install with yum")
     def install(self) -> ApplyResult:
@@ -339,12 +317,6 @@ class MesosSlaves(MesosChapter):
     needs = ("mesos_slave",)
     program = SLAVE
     _foreseen: Mapping[str, forecast.Forecast] | None = None
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        if "mesos_slave" in host.roles:
-            yield from self._common_reads(REGISTRATION)
-            yield from slaves.expected_reads(self.site, host)
-            yield EndLeftoverTasks((self.site.mesos.slave.work_dir,))
 
     @section("3.1", "Install")
     def install(self) -> ApplyResult:

@@ -14,7 +14,6 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.addresses import ip_of
@@ -36,7 +35,7 @@ from runbook.services.mesos.flags import (
     running_slave_flags,
     runs_docker,
 )
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, probe_of, slave_states
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
 from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
@@ -75,13 +74,6 @@ def roll_out(
         ),
         name="service mesos-slave start",
     )
-
-
-def expected_reads(site: Site, host: HostParameters) -> Reads:
-    """Yield what `roll_out` reads of a slave that needs no change."""
-    yield probe_of(site)
-    unchanged = Forecast(host.name, restarts=False, docker="docker" in host.roles)
-    yield from start_steps(site, host, unchanged, Mode.VERIFY)
 
 
 def destroying(expected: Mapping[str, Forecast]) -> bool:

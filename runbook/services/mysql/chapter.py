@@ -14,7 +14,6 @@ from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.routes import route_note
 from runbook.services.common.sections import if_available, skipped
@@ -26,9 +25,7 @@ from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, re
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at
 from runbook.services.mysql.host import DataHost
-from runbook.services.mysql.host import probe as data_host_probe
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
-from runbook.site import HostParameters
 from runbook.steps.images import apply_images
 from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
@@ -52,12 +49,6 @@ class MySql(ChapterWithApps):
 
     def examine_site(self) -> None:
         self.site.image(self.site.mysql.image)
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        if host.name == self._host_name:
-            yield from self._preparation()
-            yield data_host_probe(self.site)
-            yield steps.retired_secrets(self.site)
 
     @section("6.1", "Image, data directory, passwords")
     def prepare(self) -> ApplyResult:

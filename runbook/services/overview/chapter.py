@@ -17,12 +17,11 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
-from runbook.remote.read_ahead import Reads
 from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
 from runbook.services.common.sections import check_selected
 from runbook.services.overview import leftovers, preflight
-from runbook.site import HostParameters, Site
+from runbook.site import Site
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
 
@@ -102,11 +101,6 @@ class Overview(Chapter):
 
     number = "0"
     title = "Overview"
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        yield machine_probe([host.address])
-        yield question(self.site)
-        yield leftovers.question(self.site)
 
     @section("0.1", "Topology")
     def topology(self) -> Topology:

@@ -9,13 +9,11 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
-from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
@@ -28,10 +26,9 @@ from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, diagnose, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry
-from runbook.services.registry.container import inspect, inspect_script
+from runbook.services.registry.container import inspect
 from runbook.services.registry.expected_tasks import ExpectedTasks, due_apps
 from runbook.services.registry.garbage import CollectGarbage, DryRunFailed, Garbage, dry_run
-from runbook.services.registry.location import RegistrySettings
 from runbook.services.registry.tables import (
     Survey,
     for_people,
@@ -81,15 +78,6 @@ class RegistryChapter(ChapterWithApps):
     def dockers(self) -> Hosts:
         """The hosts that push to the registry and pull from it."""
         return self.hosts("docker")
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        site = self.site
-        if "docker" in host.roles:
-            yield from (trust.probe(site.registry_address or ""), DockerInfo())
-            yield from steps.trust_steps(site, Trust(), self.mode, self._ca)
-        if "registry" in host.roles:
-            yield from (steps.image(site), *self._container_steps())
-            yield from (inspect_script(site.registry.container), self._version_probe, RegistrySettings.probe(site))
 
     # 7.1
 

@@ -28,7 +28,7 @@ from runbook.remote.engine.step import ANYTHING, Change, Step
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import Facts, facts, quote
 from runbook.secrets import Secret
-from runbook.services.common.daemon.steps import PackagedDaemon, started_at
+from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import restart as docker_restart
 from runbook.services.docker import steps as docker_steps
@@ -63,7 +63,8 @@ from runbook.steps.files import CONTENT_CAP
 from runbook.steps.images import Image
 from runbook.steps.json_file import JsonMembers
 from runbook.steps.labels import ContainerDirectory
-from runbook.steps.services import newer, watched
+from runbook.steps.move_me import started_at, watched
+from runbook.steps.services import newer
 
 _PASSWORD_SIZE = 72  # bytes that bcrypt accepts
 

@@ -28,12 +28,12 @@ from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.ssh.shell import decoded, facts, quote
+from runbook.services.common.daemon.unit_file import assignments, expanded, split_words
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import client as docker
 from runbook.services.docker.client import SETTINGS, DaemonState
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
-from runbook.steps.units import assignments, expanded, split_words
 from runbook.views.tables import Table
 
 KEY = "insecure-registries"

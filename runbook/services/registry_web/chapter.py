@@ -9,15 +9,14 @@ from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookErro
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.port_forward import forward_command, local_port
 from runbook.remote.ssh.routes import route_note, through_ssh
 from runbook.services.registry import Registry
-from runbook.services.registry.container import ContainerReport, inspect, inspect_script
+from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
 from runbook.services.registry_web.client import web_ui
-from runbook.site import HostParameters, Site
+from runbook.site import Site
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
@@ -41,13 +40,6 @@ class RegistryWeb(Chapter):
 
     def examine_site(self) -> None:
         steps.variables(self.site)
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        site = self.site
-        if "registry_web" in host.roles:
-            yield from (steps.image(site), steps.container(site), inspect_script(site.registry_web.container))
-        if "registry" in host.roles:
-            yield from (inspect_script(site.registry.container), diagnose.registry_script(site.registry.port))
 
     @section("8.1", "Image")
     def image(self) -> ApplyResult:

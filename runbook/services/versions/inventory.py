@@ -11,12 +11,10 @@ from dataclasses import dataclass, field
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import unit_properties, values
 from runbook.remote.ssh.shell import Facts, facts, quote
-from runbook.services.common.daemon.launch import DAEMON_PROCESSES
-from runbook.services.common.daemon.steps import started_at
 from runbook.services.versions.docker_package import docker_probe
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
-from runbook.steps.services import HERTZ, watched
+from runbook.steps.move_me import DAEMON_PROCESSES, HERTZ, started_at, watched
 from runbook.steps.yum import newest as newest
 from runbook.steps.yum import newest_probe as newest_probe
 

@@ -11,16 +11,15 @@ from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
-from runbook.remote.read_ahead import Reads
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
-from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connection_file
+from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import files, install, report
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
-from runbook.services.zookeeper.connection import READ_URL, connection_steps
+from runbook.services.zookeeper.connection import connection_steps
 from runbook.services.zookeeper.diagnose import diagnose
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
@@ -52,16 +51,6 @@ class ZooKeeper(Chapter):
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
             refuse_split(self.site, self._running_members())
-
-    def expected_reads(self, host: HostParameters) -> Reads:
-        site = self.site
-        if CONNECTION_ROLES.intersection(host.roles):
-            yield READ_URL
-            yield from connection_file(site)
-        if "zookeeper" in host.roles:
-            yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site)))
-            yield RunningMember.probe(site)
-            yield _LAST_LINES.format(directory=quote(site.zookeeper.log_dir), lines=_LINES)
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:

@@ -21,8 +21,8 @@ from runbook.findings import Finding
 from runbook.remote.probes import values
 from runbook.remote.ssh.shell import facts, quote
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.steps import started_at
 from runbook.services.zookeeper.process import UNIT_FILE
+from runbook.steps.move_me import started_at
 from runbook.wording import first
 
 # Only options of the virtual machine and the level of the log are printed: other values may be passwords.

@@ -16,16 +16,17 @@ from runbook.errors import StepFailed
 from runbook.remote.probes import values
 from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import MASK, mask_arguments
-from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery, NextStart, hidden
+from runbook.services.common.daemon.hiding import hidden
+from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery, NextStart
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.zookeeper.config import PROCESS, zoo_cfg_path
 from runbook.site import Site
 
 QUERY = LaunchQuery("zookeeper", "java", f".*{PROCESS}", ".*/(zkServer[.]sh|java)")
 
-PROBE = rf"""
+PROBE = r"""
 if launch_pid=$(pid_of); then
-{QUERY.probe}
+
   for f in "$conf/zookeeper-env.sh" "$conf/java.env" "$home/conf/zookeeper-env.sh" "$home/conf/java.env" \
     "$home/bin/zkServer.sh" "$home/bin/zkEnv.sh" "$home/libexec/zkEnv.sh"; do file_text "$f" || :; done
   [ ! -d "$home/conf" ] || echo "script_conf=$home/conf"

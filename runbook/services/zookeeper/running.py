@@ -12,7 +12,6 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.probes import COMMAND_OF, values
 from runbook.remote.ssh.shell import facts, quote
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.steps import started_at
 from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
@@ -30,6 +29,7 @@ from runbook.services.zookeeper.config import (
 )
 from runbook.site import HostParameters, Site
 from runbook.steps import CommandService
+from runbook.steps.move_me import started_at
 
 
 def of_dynamic_file(zoo_cfg: str, command: str) -> str:

@@ -28,7 +28,7 @@ from runbook.board.sources import Reading
 from runbook.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
 from runbook.errors import EndpointUnreachable, HostUnreachable, UnexpectedAnswer
 from runbook.facts import Unknown
-from runbook.facts.docker import RunningContainers
+from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.remote.hosts import Hosts
 from runbook.services.common.http.client import Answer

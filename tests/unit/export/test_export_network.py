@@ -20,7 +20,7 @@ from runbook.export.model import SANDBOX, ImageFacts, TaskSockets
 from runbook.export.plan import plan
 from runbook.export.reading.sources import SourceContent
 from runbook.export.reading.survey import ask, survey_of
-from runbook.facts.docker import RunningContainers
+from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.processes import Processes

@@ -15,9 +15,11 @@ from scripts_sent import kinds
 
 from runbook.errors import ApplyFailed
 from runbook.facts import Fact, FactUnknown, Found, Unknown
-from runbook.facts.docker import DockerInfo, InspectedContainer, InspectedImage, RunningContainers
+from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import FileText
+from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import RpmVersion
 from runbook.facts.processes import Processes

@@ -14,7 +14,8 @@ from local_host import PRESENT, LocalHost
 
 import runbook
 from runbook.facts import Found, HostFacts, Missing, Unknown
-from runbook.facts.docker import DockerInfo, InspectedContainer, RunningContainers
+from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.facts.files import FileText
 from runbook.facts.host import FactBatch

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from fleet import Fleet
+from runbook.remote.read_ahead import Reads
 
 from runbook import chapter
 from runbook.chapter import Chapter, section
@@ -18,7 +19,6 @@ from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Mode, Status
-from runbook.remote.read_ahead import Reads
 from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.scope import Scope
 from runbook.site import HostParameters, Site

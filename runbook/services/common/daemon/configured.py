@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Step
+from runbook.remote.engine.step import Step, state_on
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
 
@@ -19,10 +18,9 @@ def connected(site: Site, hosts: Hosts | None) -> AbstractContextManager[Hosts]:
 
 def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> CheckOutcome:
     """Check that `host` does not differ from the steps `settings`. Raises HostUnreachable and StepFailed."""
-    end = f"end-{uuid.uuid4().hex}"
-    script = "".join(f"(\n{step.probe()}\n) || exit 1\necho {end}\n" for step in settings)
-    states = hosts.only(host).run_checked(script or ":")[host].split(f"{end}\n")
-    changes = {step.label: step.plan(state) for step, state in zip(settings, states, strict=False)}
+    facts = hosts.reading(host)
+    facts.load(fact for step in settings for fact in step.needed_facts)
+    changes = {step.label: step.plan(state_on(facts, step)) for step in settings}
     missing = [label for label, change in changes.items() if change is not None and not change.kept]
     text = f"not as in the parameters: {', '.join(missing)}" if missing else "its files are as in the parameters"
     return CheckOutcome(not missing, text, hint=hint, final=True)

@@ -2,32 +2,25 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 
-from runbook.remote.diff import Differences
-from runbook.remote.engine.step import Change
-from runbook.remote.probes import unit_properties, values
-from runbook.remote.ssh.shell import facts, quote
-from runbook.services.common.daemon.launch import DAEMON_PROCESSES
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileTree, HostFile
+from runbook.facts.processes import Processes
+from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.engine.step import Change, host_of
+from runbook.services.common.daemon.process import daemon_processes, main_pid
 from runbook.steps.units import ReportOnlyStep, SafePaths
-
-_STRAYS = """\
-for pid in $(daemon_processes {names} {word}); do
-  p=/proc/$pid
-  [ "$pid" != "$main" ] && ! grep -qsE {cgroups} "$p/cgroup" || continue
-  words=$(tr '\\0' '\\n' 2>/dev/null < "$p/cmdline") || continue
-  port=$(printf '%s\\n' "$words" | tr '\\n' ' ' | sed -n 's/.* --\\(http_\\)\\{{0,1\\}}port[= ]\\([0-9]*\\).*/\\2/p')
-  echo "stray=${{p#/proc/}} $(stat -c %U "$p" 2>/dev/null) $port"
-done
-"""
 
 
 @dataclass(frozen=True)
 class StrayDaemons(ReportOnlyStep):
     """A report of the processes of a daemon that run outside its unit. Nothing is stopped.
 
-    `names` matches the name of such a process, and `word` one word of its command line; both are extended regular
-    expressions.
+    `names` matches the name of such a process, and `word` one word of its command line; both are regular expressions.
     """
 
     unit: str
@@ -38,14 +31,17 @@ class StrayDaemons(ReportOnlyStep):
     def label(self) -> str:
         return f"processes of {self.unit}"
 
-    def probe(self) -> str:
-        cgroups = f"/{self.unit}[.]service(/|$)"
-        strays = _STRAYS.format(names=quote(self.names), word=quote(self.word), cgroups=quote(cgroups))
-        return DAEMON_PROCESSES + unit_properties(self.unit, main="MainPID") + strays
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (Unit(self.unit), Processes())
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        fields = ([*line.split(), "", ""][:3] for line in values(state, "stray"))
-        strays = [f"process {pid} of {user}" + (f" at port {port}" if port else "") for pid, user, port in fields]
+        host, strays = host_of(state), []
+        main, cgroup = main_pid(host, self.unit), rf"(?m)/{re.escape(self.unit)}\.service(/|$)"
+        for process in daemon_processes(host, self.names, self.word):
+            if process.pid != main and not re.search(cgroup, process.cgroups):
+                ports = re.findall(r" --(?:http_)?port[= ](\d+)", process.command)
+                strays.append(f"process {process.pid} of {process.user}" + (f" at port {ports[-1]}" if ports else ""))
         if not strays:
             return None
         return Change(
@@ -65,13 +61,15 @@ class DaemonPaths(SafePaths):
 
     directories: tuple[str, ...] = field(default=(), kw_only=True)
 
-    def probe(self) -> str:
-        contents = "".join(
-            f"[ ! -d {path} ] || find {path}/ -mindepth 1 ! -type l ! -name '.*' -printf 'path=%m %u %p\\n'\n"
-            for path in map(quote, self.directories)
-        )
-        return unit_properties(self.name, user="User") + f'echo "User=$user"\n{contents}{super().probe()}'
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, Unit(self.name), *map(FileTree, self.directories))
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        user = facts(state).get("User", "")
-        return SafePaths.compare(replace(self, owners=(*self.owners, user)), state, pending)
+    def _files(self, host: HostFacts) -> list[HostFile]:
+        entries = [entry for tree in host.existing(map(FileTree, self.directories)) for entry in tree]
+        links = tuple(f"{entry.path}/" for entry in entries if entry.is_link)  # what they lead to is not the daemon's
+        own = [entry for entry in entries if not f"{entry.path}/".startswith(links) and not entry.name.startswith(".")]
+        return [*own, *super()._files(host)]
+
+    def _owners(self, host: HostFacts) -> tuple[str, ...]:
+        return (*self.owners, (host.value(Unit(self.name)) or NO_UNIT).user)

@@ -22,15 +22,17 @@ from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.common.daemon.flags import ZK_FILE, ConfiguredFlag, Flags, FlagSource, ForeignFlags
+from runbook.services.common.daemon.flags import ZK_FILE, ConfiguredFlag, Flags, FlagSource
+from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.daemon.start_script import UNKNOWN
+from runbook.services.common.daemon.unit_file import split_words
 from runbook.services.common.daemon.znodes import ZnodeFlag, refusal_of_cluster
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.site import HostParameters, Role
 from runbook.steps import Directory, File, Lines
-from runbook.steps.units import ReportOnlyStep, shown, split_words
+from runbook.steps.units import ReportOnlyStep
 
 Fit = Callable[[HostParameters, Sequence[Step]], Sequence[Step]]
 
@@ -54,9 +56,6 @@ class RefusedSettings(ReportOnlyStep):
     @property
     def label(self) -> str:
         return f"settings of {self.unit}"
-
-    def probe(self) -> str:
-        return ":\n"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         raise StepFailed(self.message, self.hint)
@@ -153,8 +152,6 @@ def _fitted(steps: Sequence[Step], flags: Flags) -> Iterator[Step]:
         if isinstance(step, Lines) and not all(flag in needed for flag in group):
             lines = tuple(pair for pair, flag in zip(step.lines, group, strict=True) if flag in needed)
             yield replace(step, lines=lines)
-        elif isinstance(step, ForeignFlags):
-            yield replace(step, known=flags)
         elif isinstance(step, FlagDirectory):
             if flags.uses_script:
                 yield replace(step, written=frozenset())  # `_is_needed` has refused what would be set twice

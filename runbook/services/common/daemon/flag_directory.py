@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.probes import values
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, FileTree, text_of
+from runbook.facts.system import Usage
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.flags import FlagSource, flag_of_file
 from runbook.steps.files import put_away
@@ -42,42 +46,50 @@ class FlagDirectory(Step):
     def label(self) -> str:
         return f"flags in {self.directory}"
 
-    def probe(self) -> str:
-        leftovers = "|".join(f"*{suffix}" for suffix in RPM_LEFTOVERS)
-        own = "|".join(sorted(self.source.own))
-        ask = "" if self.known else _ASK.format(program=quote(self.source.unit), leftovers=leftovers, own=own)
-        return _PROBE.format(
-            directory=quote(self.directory),
-            depth="" if self.source.separate else "-maxdepth 1 ",
-            ask=ask,
-            defaults=" ".join(map(quote, self.source.defaults)),
-            value="" if self.source.separate else ".",  # mesos-init-wrapper ignores empty variables
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        directory = [FileTree(self.directory)] if self.directory else []
+        return (*directory, *map(FileText, self.source.defaults))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        names, program = values(state, "file"), self.source.unit
+        host, program = host_of(state), self.source.unit
+        names = [file.path.removeprefix(f"{self.directory}/") for file in self.source.files_on(host)]
         leftovers = tuple(name for name in names if name.endswith(RPM_LEFTOVERS))
         files = [name for name in names if name not in leftovers]
-        unknown = values(state, "unknown") or [
-            name for name in files if self.known and name.removeprefix("?") not in self.known
-        ]
+        unknown = [name for name in files if self._is_unknown(host, name)]
         if unknown:
             paths = ", ".join(f"{self.directory}/{name}" for name in unknown)
             raise StepFailed(
                 f"{paths}: not a flag of {program}, which treats every file there as a flag and would not start",
                 f"move it elsewhere: mv {quote(f'{self.directory}/{unknown[0]}')} /root/",
             )
-        for message, hint in self._wrong_variables(state, {flag_of_file(name): name for name in files}):
+        for message, hint in self._wrong_variables(host, {flag_of_file(name): name for name in files}):
             raise StepFailed(message, hint)
         if not leftovers:
             return None
         diff = "".join(f"-{self.directory}/{name} (left by rpm; a backup is kept)\n" for name in leftovers)
         return Change("move leftovers of rpm to the backup", diff, actions=leftovers)
 
-    def _wrong_variables(self, state: str, files: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    def _is_unknown(self, host: HostFacts, name: str) -> bool:
+        """Return whether the program is known to lack the flag of a file. It is not asked for the runbook's own."""
+        if self.known:
+            return name.removeprefix("?") not in self.known
+        flag = name.removeprefix("?").removeprefix("no-")
+        usage = None if flag in self.source.own else host.value(Usage(self.source.unit))
+        return usage is not None and f"--{flag}=" not in usage and f"--[no-]{flag} " not in usage
+
+    def _assigned(self, host: HostFacts) -> Iterator[tuple[str, str]]:
+        """Yield each variable in the files of variables, with its file."""
+        value = "" if self.source.separate else "."  # mesos-init-wrapper ignores empty variables
+        for path in self.source.defaults:
+            for name in re.findall(
+                rf"(?m)^[ \t]*(?:export[ \t]+)?([A-Z][A-Z0-9_]*)={value}", text_of(host, path) or ""
+            ):
+                yield name, path
+
+    def _wrong_variables(self, host: HostFacts, files: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         """Yield a message and a hint for each variable that keeps the program from starting."""
-        for line in values(state, "variable"):
-            variable, default = line.split(" ", 1)
+        for variable, default in self._assigned(host):
             flag = self.source.flag_of(variable)
             place, remove = f"{variable} in {default}", f"remove {variable} from {default}"
             if flag is None:
@@ -94,28 +106,3 @@ class FlagDirectory(Step):
 
     def script(self, change: Change) -> str:
         return f"set -e\n{put_away(*(f'{self.directory}/{name}' for name in change.actions))}"
-
-
-_PROBE = """\
-d={directory}
-if [ -d "$d" ]; then
-  find "$d" {depth}-type f ! -name '.*' | sort | while IFS= read -r f; do
-    name=${{f#"$d"/}}
-    printf 'file=%s\\n' "$name"
-{ask}  done
-fi
-for f in {defaults}; do
-  [ -f "$f" ] || continue
-  sed -n 's/^[[:space:]]*\\(export[[:space:]]\\{{1,\\}}\\)\\{{0,1\\}}\\([A-Z][A-Z0-9_]*\\)={value}.*/\\2/p' "$f" |
-    while read -r name; do echo "variable=$name $f"; done
-done
-"""
-# `--help` runs at most once, and only if there are flags that the runbook does not write.
-_ASK = """\
-    flag=${{name#[?]}}; flag=${{flag#no-}}
-    case $name in ({leftovers}) continue;; esac
-    case $flag in ({own}) continue;; esac
-    command -v {program} >/dev/null 2>&1 || continue
-    usage=${{usage-$({program} --help 2>&1 </dev/null)}}
-    printf '%s\\n' "$usage" | grep -qF -e "--$flag=" -e "--[no-]$flag " || printf 'unknown=%s\\n' "$name"
-"""

@@ -7,7 +7,7 @@ may run with flags that no file contains any more.
 Other tools start them with units and wrappers of their own (launch.py). `Flags.effective` and `Flags.upcoming` are the
 flags from all these places, in the program's order of precedence.
 
-`ForeignFlags` reports flags and variables that no parameter names; `ConfiguredDaemon` (daemon.py) restarts a process
+`ForeignFlags` reports flags and variables that no parameter names; `ConfiguredDaemon` (steps.py) restarts a process
 whose flags differ from those in its files; `FlagDirectory` (flag_directory.py) refuses flags that keep a daemon from
 starting.
 
@@ -17,19 +17,23 @@ Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; Marathon's bin/ma
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, FileTree, HostFile, IsShellScript, text_of
+from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.engine.step import Change, host_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote, shared
-from runbook.services.common.daemon.launch import Launch, LaunchQuery, hidden
+from runbook.services.common.daemon.hiding import hidden, shown
+from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
+from runbook.services.common.daemon.unit_file import environment_file, split_words
 from runbook.site import HostParameters
-from runbook.steps.units import ReportOnlyStep, shown, split_words
+from runbook.steps.units import ReportOnlyStep
 
 ACTIVATE = "activate-foreign-flags"
 """The gate before a restart that activates a flag or drop-in which no parameter names."""
@@ -41,6 +45,8 @@ ZK_FILE = "/etc/mesos/zk"
 
 _VITAL = ("work_dir", "quorum", "zk", "master")
 """The flags without which a daemon does not find its state or its cluster."""
+
+_ASSIGNED = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)=")
 
 _SETTINGS = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
 """Variables that configure these daemons without being flags."""
@@ -97,6 +103,8 @@ class FlagSource:
     """For a flag that the runbook writes, the flags beside which the program does not start."""
     passed_as: str = ""
     """The prefix of the variables in which the start script may pass flags on, instead of the command line."""
+    environment_files: tuple[str, ...] = ()
+    """Those of the `defaults` that only systemd reads, as an EnvironmentFile."""
 
     @property
     def query(self) -> LaunchQuery:
@@ -124,63 +132,44 @@ class FlagSource:
         return next((flag for flag, name in self.variables.items() if name == variable), None)
 
     @property
-    def probe(self) -> str:
-        """The sh text whose output `Flags.read` parses."""
-        text = _PROBE.format(
-            script=quote(self.script),
-            url=ZK_FILE,
-            directory=quote(self.directory or "/nonexistent"),
-            lists=" ".join(map(quote, self.lists)) or '""',
-            depth="" if self.separate else "-maxdepth 1",
-            defaults=" ".join(map(quote, self.defaults)),
-        )
-        return shared(self.query.probe_with(text)) + "\n"
+    def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts with which `Flags.read` begins."""
+        directory = [FileTree(self.directory)] if self.directory else []
+        return (*self.query.needed_facts, *directory, FileText(ZK_FILE), *map(IsShellScript, self.scripts))
 
+    @property
+    def scripts(self) -> list[str]:
+        """The files of variables that a shell reads."""
+        return [path for path in self.defaults if path not in self.environment_files]
 
-# A subshell sources the files of variables, as the start script does. `eval` receives only names.
-# Without that script they may be meant for systemd alone, and a shell would run the second word of a value.
-_PROBE = """\
-d={directory}
-if [ -d "$d" ]; then
-  find "$d/" {depth} -type f ! -name '.*' | LC_ALL=C sort | while IFS= read -r f; do
-    line=; rest=
-    {{
-      IFS= read -r line || echo "unterminated=$f"
-      if IFS= read -r rest || [ -n "$rest" ]; then line=$(cat "$f" 2>/dev/null); fi
-    }} < "$f"
-    hide "given=${{f##*/}} " "${{f##*/}}" "$line"
-    case $line in (file://*|[[:blank:]]*file://*) file_values "$f";; esac
-  done
-else echo flag_directory=absent
-fi
-for list in {lists}; do
-  [ -n "$list" ] || continue
-  for f in "$d/$list"/*; do
-    if [ -f "$f" ] && [ -s "$f" ]; then printf 'part=%s %s:%s\\n' "$list" "${{f##*/}}" "$(cat "$f" | tr '\\n' ' ')"; fi
-  done
-done
-assigned() {{
-  sed -n 's/^[[:space:]]*\\(export[[:space:]]\\{{1,\\}}\\)\\{{0,1\\}}\\([A-Za-z_][A-Za-z0-9_]*\\)=.*/\\2/p' "$1" |
-    sort -u
-}}
-for file in {defaults}; do
-  [ -f "$file" ] || continue
-  for name in $(assigned "$file"); do echo "assigned=$file $name"; done
-done
-[ ! -s {url} ] || echo "launch_url=$(head -n 1 {url} 2>/dev/null)"
-may_run {script} && (
-  set -a
-  for file in {defaults}; do
-    [ -f "$file" ] || continue
-    . "$file" </dev/null >/dev/null 2>&1
-    for name in $(assigned "$file"); do
-      eval "set -- \\"\\${{$name-}}\\""
-      hide "variable=$file $name " "$name" "$1"
-    done
-  done
-  echo sourced=yes
-) 2>/dev/null || :
-"""
+    def files_on(self, host: HostFacts) -> list[HostFile]:
+        """Return the files that the start script turns into flags. Raises FactUnknown.
+
+        mesos-init-wrapper tests each entry with `-f`, which follows links. Marathon's script runs `find -type f`.
+        """
+        entries = host.value(FileTree(self.directory)) if self.directory else None
+        files = [file for file in entries or () if file.kind == "file" and not file.name.startswith(".")]
+        if not self.separate:
+            return [file for file in files if file.path == f"{self.directory}/{file.name}"]
+        links = tuple(f"{entry.path}/" for entry in entries or () if entry.is_link)
+        return [file for file in files if not f"{file.path}/".startswith(links)]
+
+    def variables_in(self, files: Mapping[str, str], absent: frozenset[str]) -> tuple[ConfiguredFlag, ...]:
+        """Return the variables that each of the `defaults` assigns, with their values after it was read.
+
+        No file is run, so a value that only a program can give is `UNKNOWN`.
+        """
+        shell, variables = Shell(files, absent), []
+        for path in filter(files.__contains__, self.defaults):
+            if path in self.environment_files:
+                assigned = environment_file(files[path])
+                shell.export(assigned, path)
+            else:
+                shell.source(path)
+                assigned = {name: shell.variables.get(name, "") for name in _ASSIGNED.findall(files[path])}
+            for name, value in sorted(assigned.items()):
+                variables.append(ConfiguredFlag(name, f"{name}={hidden(name, value)}", path))
+        return tuple(variables)
 
 
 @dataclass(frozen=True)
@@ -235,7 +224,7 @@ class Flags:
     unit_environment: str = field(repr=False)
     open_files: str
     sourced: bool
-    """Whether a shell could read the files of variables."""
+    """Whether the next start reads the files of variables, and a shell can parse them."""
     launch: Launch = field(default_factory=lambda: Launch("the daemon", "it was not read"))
     unterminated: tuple[str, ...] = ()
     """The files of flags that lack a final newline."""
@@ -249,50 +238,54 @@ class Flags:
     @classmethod
     def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:
         """Read the daemon on these hosts, by host name. For a host that does not answer, `launch` has a problem."""
-        return {
-            host: cls.read(source, output.stdout) if output.ok else cls.unread(source, output.failure())
-            for host, output in hosts.run(source.probe).items()
-        }
+        daemons = {}
+        for host, flags in hosts.examine(partial(cls.read, source)).items():
+            daemons[host] = cls.unread(source, str(flags)) if isinstance(flags, Unknown) else flags
+        return daemons
 
     @classmethod
     def unread(cls, source: FlagSource, problem: str) -> Flags:
         """Return the flags of a daemon that could not be read because of `problem`."""
-        return replace(cls.read(source, ""), launch=Launch(source.unit, problem))
+        return cls(source, {}, (), None, None, (), "", "", False, Launch(source.unit, problem))
 
     @classmethod
-    def read(cls, source: FlagSource, state: str) -> Flags:
-        """Parse the output of `source.probe`."""
-        output = facts(state)
-        contents = {}
-        for line in values(state, "variable"):
-            file, name, value = line.split(" ", 2)
-            contents[file, name] = value
-        assigned = (line.split(" ", 1) for line in values(state, "assigned"))
-        variables = tuple(
-            ConfiguredFlag(name, f"{name}={contents.get((file, name), '')}", file) for file, name in assigned
-        )
-        words = values(state, "runs")
-        if source.variables_only:
-            started, words = bool(words and values(state, "environ")), ()
-        else:
-            started = any(word.startswith("--") for word in words)
-        launch = source.query.read(state)
-        runs_script = started and _uses_script(source, launch)
-        manager = (name for name, _ in map(_pair, values(state, "launch_manager")))
+    def read(cls, source: FlagSource, host: HostFacts) -> Flags:
+        """Read the daemon on a host. An unknown fact is the problem of `launch`; raises errors of the connection."""
+        try:
+            return cls._read(source, host)
+        except FactUnknown as error:
+            return cls.unread(source, error.message)
+
+    @classmethod
+    def _read(cls, source: FlagSource, host: HostFacts) -> Flags:
+        host.load(source.needed_facts)
+        files = source.files_on(host)
+        launch = source.query.read(host, texts={file.path: file.text for file in files})
+        if launch.problem:
+            return cls.unread(source, launch.problem)
+        variables = source.variables_in(launch.files, launch.absent)
+        process = launch.process if _uses_script(source, launch) else None
+        words = process.arguments if process and not source.variables_only else ()
+        if process and not (process.environment if source.variables_only else any(map(_is_flag, words))):
+            process = None  # it is still the start script
+        are_scripts = all(host.need(IsShellScript(path)) for path in source.scripts if path in launch.files)
+        owner = launch.process.unit if launch.process else ""
+        unit = host.value(Unit(owner or source.unit)) or NO_UNIT
+        has_directory = not source.directory or host.value(FileTree(source.directory)) is not None
         return cls(
             source,
-            _configured(source, state, (*_inherited(source, launch), *variables)),
+            _configured(source, host, (*_inherited(source, launch), *variables)),
             variables,
-            _running(words, separate=source.separate) if runs_script else None,
-            dict(_pair(line) for line in values(state, "environ")) if runs_script else None,
-            tuple(name for name in manager if re.fullmatch(f"({source.prefix}|LD_).+|{_SETTINGS}", name)),
-            output.get("unit_Environment", ""),
-            output.get("files", ""),
-            "sourced" in output,
+            _running(words, separate=source.separate) if process else None,
+            process.environment if process else None,
+            tuple(name for name in launch.manager if re.fullmatch(f"({source.prefix}|LD_).+|{_SETTINGS}", name)),
+            unit.properties.get("Environment", ""),
+            launch.process.open_files if launch.process else "",
+            _uses_script(source, launch) and are_scripts,
             launch,
-            values(state, "unterminated"),
-            "flag_directory" in output and launch.next_start is not None,
-            output.get("launch_url", ""),
+            tuple(file.path for file in files if "\n" not in file.text),
+            not has_directory and launch.next_start is not None,
+            (text_of(host, ZK_FILE) or "").partition("\n")[0],
         )
 
     @property
@@ -504,6 +497,8 @@ class Flags:
             return self._is_running(item) if self._of_process else None
         if self.running is None or self.environment is None:
             return None
+        if UNKNOWN in item.word:  # an unchanged file computes the same value again
+            return self.launch.unchanged
         if item.word.startswith("--"):
             return _normalized(self.running.get(item.name, "")) == _normalized(item.word)
         if flag := self.source.flag_of(item.name):
@@ -542,6 +537,8 @@ class Flags:
                 continue
             if name in self.upcoming and self._is_running(self.upcoming[name]):
                 continue
+            if flag is not None and UNKNOWN in flag.word:  # the time of its file decides
+                continue
             if _normalized(flag.word if flag else "") != _normalized(running):
                 after = str(flag) if flag else "(no file sets it)"
                 differences[f"process, --{name}"] = (masked_word(running) or "(not set)", after)
@@ -563,6 +560,8 @@ class Flags:
         for name in dict.fromkeys((*environment, *(effective if self._exports else ()))):
             value, variable = environment.get(name, ""), effective.get(name)
             if name in skipped or f"{name}=" in self.unit_environment:
+                continue
+            if variable is not None and UNKNOWN in variable.value:
                 continue
             if variable is None and name in self.upcoming_variables:
                 variable = self.upcoming_variables[name]
@@ -603,7 +602,7 @@ def _inherited(source: FlagSource, launch: Launch) -> Iterator[ConfiguredFlag]:
         for name, value in start.environment.items():
             yield ConfiguredFlag(name, f"{name}={value}", start.places[name])
     shell = Shell(launch.files, launch.absent)
-    for path in source.defaults if _uses_script(source, launch) else ():
+    for path in source.scripts if _uses_script(source, launch) else ():
         shell.source(path)
     for name, value in shell.variables.items():
         yield ConfiguredFlag(name, f"{name}={hidden(name, value)}", shell.places[name])
@@ -614,7 +613,7 @@ def flag_of_file(name: str) -> str:
     return name[1:].removeprefix("no-") if name.startswith("?") else name
 
 
-def _configured(source: FlagSource, state: str, variables: tuple[ConfiguredFlag, ...]) -> dict[str, ConfiguredFlag]:
+def _configured(source: FlagSource, host: HostFacts, variables: Iterable[ConfiguredFlag]) -> dict[str, ConfiguredFlag]:
     """Return the flags that variables, files and lists of files set, by name."""
     flags = {}
     for variable in {variable.name: variable for variable in variables}.values():
@@ -622,19 +621,22 @@ def _configured(source: FlagSource, state: str, variables: tuple[ConfiguredFlag,
         if flag and (variable.value or source.separate):
             place = f"{variable.name} in {variable.source}"
             flags[flag] = ConfiguredFlag(flag, f"--{flag}={variable.value}", place, variable.name)
-    for name, value in map(_pair, values(state, "given")):
-        flag = flag_of_file(name)
+    for file in source.files_on(host):
+        name, flag = file.name, flag_of_file(file.name)
+        value = hidden(name, file.text.rstrip("\n"))
         word = f"--{name[1:]}" if name.startswith("?") else f"--{name}={value}"
         flags[flag] = ConfiguredFlag(flag, word, f"{source.directory}/{name}")
     for flag in source.lists:
-        if parts := [_normalized(part) for name, part in map(_pair, values(state, "part")) if name == flag]:
-            flags[flag] = ConfiguredFlag(flag, f"--{flag}={';'.join(parts)}", f"{source.directory}/{flag}/")
+        directory = f"{source.directory}/{flag}/"
+        entries = host.value(FileTree(source.directory)) or ()
+        files = [file for file in entries if file.path == directory + file.name and not file.name.startswith(".")]
+        if parts := [_normalized(f"{file.name}:{file.text}") for file in files if file.kind == "file" and file.size]:
+            flags[flag] = ConfiguredFlag(flag, f"--{flag}={';'.join(parts)}", directory)
     return flags
 
 
-def _pair(line: str) -> tuple[str, str]:
-    name, _, value = line.partition(" ")
-    return name, value
+def _is_flag(word: str) -> bool:
+    return word.startswith("--")
 
 
 def _normalized(text: str) -> str:
@@ -666,18 +668,17 @@ class ForeignFlags(ReportOnlyStep):
 
     flags: FlagSource
     allowed: frozenset[str] = frozenset()
-    known: Flags | None = field(default=None, kw_only=True, compare=False, repr=False)
-    """The flags, if the section has already read them."""
 
     @property
     def label(self) -> str:
         return f"foreign flags of {self.flags.unit}"
 
-    def probe(self) -> str:
-        return ":\n" if self.known else self.flags.probe
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return self.flags.needed_facts
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = self.known or Flags.read(self.flags, state)
+        flags = Flags.read(self.flags, host_of(state))
         flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
         foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
@@ -701,9 +702,10 @@ class OwnUnit(ReportOnlyStep):
     def label(self) -> str:
         return f"process of {self.flags.unit}"
 
-    def probe(self) -> str:
-        return self.flags.query.probe
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return self.flags.needed_facts
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        Flags.read(self.flags, state).require_own_unit()
+        Flags.read(self.flags, host_of(state)).require_own_unit()
         return None

@@ -2,8 +2,7 @@
 
 The next start is read from the files on the disk, because every start by the runbook reloads systemd first.
 
-Sources: proc(5); systemd.unit(5) (search path, drop-ins); systemd.exec(5) (Environment, EnvironmentFile);
-systemd.service(5) (command lines).
+Source: systemd.unit(5) (search path, drop-ins).
 """
 
 from __future__ import annotations
@@ -15,148 +14,27 @@ from fnmatch import fnmatchcase
 from itertools import dropwhile
 
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, FileTree
+from runbook.facts.processes import ProcessDetails, Processes
+from runbook.facts.system import Clock
+from runbook.facts.units import NO_UNIT, ManagerEnvironment, SystemdVersion, Unit
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import HOST_PROCESSES, VALUE_OF, values
-from runbook.remote.ssh.shell import decoded, facts, quote
-from runbook.secrets import SECRET_WORDS
+from runbook.services.common.daemon import unit_file
+from runbook.services.common.daemon.hiding import hidden_arguments, hidden_variables, shown
+from runbook.services.common.daemon.named_files import NamedFiles
+from runbook.services.common.daemon.process import ProcessSearch
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
-from runbook.steps.units import PROCESS, assignments, expanded, shown, split_words
 
-_SECRET = "|".join(word.replace("_", "[-_]?") for word in SECRET_WORDS)
+_UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
+"""The places of units, by precedence."""
 _SHELL = re.compile(r"(.*/)?(ba|da)?sh")
 _SHEBANG = re.compile(r"#!.*\b(ba|da)?sh\b")
 _PREFIXES = ("nice", "ionice", "numactl", "taskset", "chrt", "setsid", "stdbuf")
 """Programs that run the command after their options, with the same user and environment."""
 _WRAPPERS = 6
 """The number of wrappers that may call each other."""
-
-# A process with MESOS_SANDBOX is a task. Children of a slave have its name until they call exec.
-DAEMON_PROCESSES = (
-    HOST_PROCESSES
-    + r"""
-daemon_processes() {
-  for _comm in $(grep -lxE "$1" /proc/[0-9]*/comm 2>/dev/null); do
-    _path=${_comm%/comm}
-    grep -qszxE -e "$2" "$_path/cmdline" && ! grep -qszxE -e '--(help|version)' "$_path/cmdline" || continue
-    ! grep -qsF /mesos_executors.slice "$_path/cgroup" && ! grep -qsz '^MESOS_SANDBOX=' "$_path/environ" || continue
-    in_container "${_path#/proc/}" || echo "${_path#/proc/}"
-  done
-}
-"""
-)
-"""Defines the sh function `daemon_processes NAMES WORD`, which prints process ids (see `LaunchQuery`)."""
-
-FILE_TEXTS = rf"""
-file_text() {{
-  case " ${{printed-}} " in (*" $1 "*) return 1;; esac
-  printed="${{printed-}} $1"
-  [ -e "$1" ] || echo "launch_absent=$1"
-  [ -f "$1" ] && [ -r "$1" ] || return 1
-  _stat=$(stat -L -c '%s %.Z' "$1") && [ "${{_stat% *}}" -le 65536 ] || return 1
-  echo "launch_file=${{_stat#* }} $(base64 -w 0 < "$1") $1"
-}}
-file_values() {{
-  for _value in $(grep -asHoE "[A-Za-z_]*=?[\"']?file:///[-A-Za-z0-9_./]+" "$@" |
-    sed -rn 's,^[^:]*/,,; /({_SECRET}).*file:/Id; s,.*file://,,p'); do file_text "$_value" || :; done
-}}
-"""
-"""Defines the sh functions that fill `Launch.files`.
-
-`file_text PATH` prints a small file once. `file_values FILE…` prints the files that these name as `file://`, except for
-secrets.
-"""
-
-# A process that was started from a login, by cron or by rc.local is in the cgroup of that service. So a unit counts
-# only if its main process is the daemon or a shell above it, or if it is an init script, which has no main process.
-_PROBE = r"""
-main_of() { systemctl show -p MainPID "$1" 2>/dev/null | sed -n 's/^MainPID=//p'; }
-is_shell() {
-  case $(readlink "/proc/$1/exe" 2>/dev/null) in
-    (*/sh|*/bash|*/bash[\ \;]*|*/dash|*/su|*/sudo|*/runuser) ;; # after an update, the link ends with "(deleted)"
-    (*) return 1;;
-  esac
-}
-is_wrapper() { is_shell "$1" || ! grep -qsxE "$names" "/proc/$1/comm"; }
-is_below() {
-  [ "$1" != "$2" ] || return 0
-  set -- "$(sed -n 's/^PPid:[[:space:]]*//p' "/proc/$1/status" 2>/dev/null)" "$2" "${3:-is_shell}"
-  [ "${1:-0}" != 0 ] && "$3" "$1" && is_below "$@"
-}
-follow() {
-  file_text "$1" || return 0
-  followed="$followed $1"
-  for named in $(awk -v programs="^($programs)\$" '!/^[ \t]*[#;]/ {
-    line = " "; rest = $0; gsub(/"/, "", rest)
-    while (match(rest, /[$]([{][A-Za-z0-9_]+[}]|[A-Za-z0-9_]+)/)) {
-      key = substr(rest, RSTART, RLENGTH)
-      line = line substr(rest, 1, RSTART - 1); rest = substr(rest, RSTART + RLENGTH)
-      gsub(/[${}]/, "", key); line = line ((key in paths) ? paths[key] : "$")
-    }
-    line = line rest
-    runs = line ~ /^ ExecStart *=/ || line ~ /[ \t](exec|nohup)[ \t]/ || line ~ /^[ \t]*\//
-    gsub(/[<]/, " cat ", line); n = split(line, word, /[ \t\047`();=]+/)
-    for (i = 2; i <= n; i++) {
-      sub(/^-/, "", word[i])
-      if (word[i] ~ /^\// && index(line, word[i - 1] "=")) paths[word[i - 1]] = word[i]
-      if (word[i] !~ /^\/[-A-Za-z0-9_.@*\/]+$/ || word[i] ~ programs) continue
-      if (word[i - 1] ~ /^([.]|source|cat|EnvironmentFile)$/ || (runs && word[i - 1] ~ /sh$/)) print word[i]
-      else if (runs) print "script:" word[i]
-    } }' "$1"); do
-    case $named in
-      (script:*) named=${named#*:}; [ -f "$named" ] && [ "$(head -c 2 "$named" 2>/dev/null)" = '#!' ] || continue;;
-    esac
-    follow "$named"
-  done
-}
-properties=MainPID,FragmentPath,ExecStart,Environment
-shown=$(systemctl show -p $properties "$name" 2>/dev/null) || exit 0
-value_of MainPID "$shown"; main=${_value:-0}
-pid=${launch_pid:-$main}; owner=$name; followed=; fragment=; replaced=
-if [ -n "$names" ] && { [ "$pid" = 0 ] || is_wrapper "$pid"; }; then
-  for other in $(daemon_processes "$names" "$word"); do
-    if [ "$pid" = 0 ] || { ! is_shell "$other" && is_below "$other" "$pid" is_wrapper; }; then pid=$other; fi
-  done
-fi
-if [ "$pid" != 0 ] && ! is_below "$pid" "$main" true; then
-  owner=$(sed -n 's/^[0-9]*:\(name=systemd\)\{0,1\}:.*\/\([^\/]*\)[.]service$/\2/p' "/proc/$pid/cgroup" 2>/dev/null |
-    head -n 1)
-  if [ -n "$owner" ] && [ "$owner" != "$name" ]; then
-    main=$(main_of "$owner")
-    if is_below "$pid" "$main" || { [ "$main" = 0 ] && [ -f "/etc/init.d/$owner" ]; }; then
-      name=$owner; shown=$(systemctl show -p $properties "$name" 2>/dev/null) || exit 0
-    else owner=; fi
-  fi
-fi
-printf '%s\n' "$shown" | sed -n 's/^ExecStart=/script=&/p; s/^Environment=/unit_&/p'
-systemctl show-environment 2>/dev/null | while IFS= read -r line; do
-  hide "launch_manager=${line%%=*} " "${line%%=*}" "${line#*=}"
-done
-value_of FragmentPath "$shown"
-for f in "/etc/systemd/system/$name.service" "/run/systemd/system/$name.service" \
-  "$_value" "/usr/lib/systemd/system/$name.service"; do
-  if [ -e "$f" ]; then echo "launch_fragment=$f"; fragment=$f; follow "$f"; break; fi
-done
-for d in /usr/lib/systemd/system /run/systemd/system /etc/systemd/system; do
-  for f in "$d/$name.service.d"/*.conf; do
-    [ -f "$f" ] || continue
-    echo "launch_dropin=$f"; follow "$f"
-    ! grep -qsx 'ExecStart= *' "$f" || replaced=$fragment
-  done
-done
-may_run() { [ -z "$fragment" ] || grep -qsE "^[^#]*($1)" /dev/null ${followed#" $replaced"}; }
-for f in $further; do follow "$f"; done
-if [ "$pid" != 0 ] && { read -r stat < "/proc/$pid/stat"; } 2>/dev/null; then
-  set -- ${stat##*) }; read -r up _ < /proc/uptime
-  echo "launch_clock=$(date +%s.%N) $up ${20} $(getconf CLK_TCK)"
-  uid=$(awk '$1 == "Uid:" { print $3 }' "/proc/$pid/status" 2>/dev/null); user=$(getent passwd "${uid:-0}")
-  echo "launch_pid=$pid"; echo "launch_unit=$owner"; echo "launch_user=${user%%:*}"; echo "launch_uid=$uid"
-  [ -r "/proc/$pid/environ" ] || [ ! -e "/proc/$pid" ] || echo "launch_denied=/proc/$pid/environ"
-  process "$pid" '[A-Za-z_][A-Za-z0-9_]*'
-fi
-file_values "/proc/$pid/cmdline" "/proc/$pid/environ" $followed
-echo launch=read
-"""
 
 
 @dataclass(frozen=True)
@@ -168,6 +46,7 @@ class DaemonProcess:
     arguments: tuple[str, ...] = field(repr=False)
     environment: Mapping[str, str] = field(repr=False)
     unit: str
+    open_files: str = ""
 
 
 @dataclass(frozen=True)
@@ -205,6 +84,8 @@ class Launch:
     """When each file last changed, in seconds since 1970."""
     absent: frozenset[str] = field(default=frozenset(), repr=False)
     """The paths that the files name, and that do not exist."""
+    manager: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The variables that systemd passes to every unit. Secret values are hashes."""
 
     def require_known(self) -> None:
         """Raise StepFailed if the daemon could not be read."""
@@ -246,7 +127,7 @@ class LaunchQuery:
 
     `unit`: the expected name of its service. If that has no process, or only a wrapper, the daemon is the process whose
     name matches `names` and one of whose arguments matches `word`. `programs` matches the paths that are not read as
-    wrappers. All three are extended regular expressions. `files`: further files that these programs source.
+    wrappers. All three are regular expressions. `files`: further files that these programs source.
     """
 
     unit: str
@@ -256,77 +137,85 @@ class LaunchQuery:
     files: tuple[str, ...] = ()
 
     @property
-    def probe(self) -> str:
-        """The sh text whose output `read` parses. If `$launch_pid` is set, it is the daemon's process."""
-        return self.probe_with("")
-
-    def probe_with(self, text: str) -> str:
-        """Return `probe` with more sh text. There, `may_run PATTERN` fails if the next start names no such program."""
-        given = {"name": self.unit, "names": self.names, "word": self.word, "programs": self.programs or "-"}
-        given["further"] = " ".join(self.files)
-        variables = "; ".join(f"{name}={quote(value)}" for name, value in given.items())
-        return f"{VALUE_OF}{PROCESS}{DAEMON_PROCESSES}{FILE_TEXTS}(\nset +e; {variables}{_PROBE}{text})\n"
+    def needed_facts(self) -> Sequence[AnyFact]:
+        """The facts with which `read` begins, and those to which they usually lead."""
+        files = map(FileText, (*_unit_paths(self.unit), *self.files))
+        return (Unit(self.unit), ManagerEnvironment(), Clock(), Processes(), *files, *_drop_in_directories(self.unit))
 
     def ask(self, hosts: Hosts) -> dict[str, Launch]:
         """Read the daemon on these hosts, by host name. A host that does not answer has a `problem`."""
-        return {
-            host: self.read(output.stdout) if output.ok else Launch(self.unit, output.failure())
-            for host, output in hosts.run(self.probe).items()
-        }
+        launches = {}
+        for host, launch in hosts.examine(self.read).items():
+            launches[host] = Launch(self.unit, str(launch)) if isinstance(launch, Unknown) else launch
+        return launches
 
-    def read(self, state: str) -> Launch:
-        """Parse the output of `probe`."""
-        output = facts(state)
-        if "launch" not in output:
-            return Launch(self.unit, "systemd did not answer")
-        if "launch_denied" in output:
-            return Launch(self.unit, f"{output['launch_denied']} is not readable")
-        entries = [line.split(" ", 2) for line in values(state, "launch_file")]
-        files = {path: decoded(text) for _, text, path in entries}
-        changed = {path: float(moment) for moment, _, path in entries}
-        process, unchanged = None, False
-        if arguments := values(state, "runs"):
-            pid, user = int(output.get("launch_pid", "0")), output.get("launch_user", "root")
-            unit = output.get("launch_unit", self.unit)
-            process = DaemonProcess(pid, user, arguments, _variables(state, "environ"), unit)
-        if process and process.unit and "launch_clock" in output:
-            now, uptime, ticks, hertz = map(float, output["launch_clock"].split())
-            unchanged = max(changed.values(), default=0) <= now - uptime + ticks / hertz
-        absent = frozenset(values(state, "launch_absent"))
-        start = self._next_start(state, Shell(files, absent))
-        return Launch(self.unit, "", process, start, files, unchanged, changed, absent)
+    def read(self, host: HostFacts, pid: int = 0, texts: Mapping[str, str] | None = None) -> Launch:
+        """Read the daemon on a host. An unknown fact becomes its `problem`; raises the errors of the connection.
+
+        pid: its process, if that is known. texts: further files, by path, whose `file://` values are read too.
+        """
+        try:
+            return self._read(host, pid, texts or {})
+        except FactUnknown as error:
+            return Launch(self.unit, error.message)
 
     def recognises(self, program: str) -> bool:
         """Return whether a path is the daemon or one of `programs`, and not a launcher that could not be read."""
         return bool(re.fullmatch(self.programs, program) or re.fullmatch(self.names, program.rpartition("/")[2]))
 
-    def _next_start(self, state: str, shell: Shell) -> NextStart | None:
-        files = shell.files
-        service, output = _service(state, files), facts(state)
+    def _read(self, host: HostFacts, pid: int, texts: Mapping[str, str]) -> Launch:
+        host.load(self.needed_facts)
+        search = ProcessSearch(host, self.unit, self.names, self.word)
+        running = search.process(pid)
+        owner = search.owner(running) if running else ""
+
+        unit = owner or self.unit
+        fragment, drop_ins = _unit_files(host, unit)
+        named = NamedFiles(host, self.programs)
+        named.follow([*fragment, *drop_ins, *self.files])
+        named.read_values({**{path: file.text for path, file in named.files.items()}, **texts, **_texts_of(running)})
+        files = {path: file.text for path, file in named.files.items()}
+        changed = {path: file.changed for path, file in named.files.items()}
+        absent = frozenset(named.absent)
+
+        settings = unit_file.service_settings([*fragment, *drop_ins], files) if fragment else _transient(host, unit)
+        start = self._next_start(host, settings, Shell(files, absent), running)
+        manager = hidden_variables(host.need(ManagerEnvironment()))
+        if running is None:
+            return Launch(self.unit, "", None, start, files, False, changed, absent, manager)
+        arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
+        process = DaemonProcess(running.pid, running.user, arguments, environment, owner, running.open_files)
+        unchanged = bool(owner) and max(changed.values(), default=0) <= host.need(Clock()).time_of(running.started)
+        return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager)
+
+    def _next_start(
+        self, host: HostFacts, service: unit_file.Settings, shell: Shell, running: ProcessDetails | None
+    ) -> NextStart | None:
         if not service.get("ExecStart"):
             return None
-        shell.export(_variables(state, "launch_manager"), "systemctl set-environment")
+        shell.export(host.need(ManagerEnvironment()), "systemctl set-environment")
         for line, place in service.get("Environment", ()):
-            shell.export(assignments([line]), place)
+            shell.export(unit_file.assignments(_words(host, line)), place)
         for line, _ in service.get("EnvironmentFile", ()):
             pattern = line.removeprefix("-")
-            paths = sorted(path for path in files if fnmatchcase(path, pattern))
+            paths = sorted(path for path in shell.files if fnmatchcase(path, pattern))
             shell.complete &= bool(paths) or pattern in shell.absent
             for path in paths:
-                shell.export(_environment_file(files[path]), path)
+                shell.export(unit_file.environment_file(shell.files[path]), path)
         line, place = service["ExecStart"][-1]
-        words = expanded(split_words(line.lstrip("-").replace("$$", "\0")), shell.environment)
+        words = unit_file.expanded(_words(host, line.lstrip("-").replace("$$", "\0")), shell.environment)
         command, place = self._unwrapped([word.replace("\0", "$") for word in words], place, shell)
-        users = [name for name, _ in service.get("User", ())] or ["root"]
-        user = output["launch_user"] if users[-1] == output.get("launch_uid") else users[-1]
+        user = _last(service, "User", "root")
+        if running and user == str(running.uid):
+            user = running.user
         return NextStart(
             UNKNOWN if UNKNOWN in command[0] else user,
-            tuple(_hidden_arguments(command)),
-            {name: hidden(name, value) for name, value in shell.environment.items()},
+            tuple(hidden_arguments(command)),
+            hidden_variables(shell.environment),
             shell.places,
             place,
             shell.complete and not any(UNKNOWN in word.partition("=")[0] for word in command),
-            (service.get("KillMode") or [("control-group", "")])[-1][0] if "launch_fragment" in output else "",
+            _last(service, "KillMode", "control-group"),
         )
 
     def _unwrapped(self, command: list[str], place: str, shell: Shell) -> tuple[list[str], str]:
@@ -356,23 +245,55 @@ class LaunchQuery:
         return command or [UNKNOWN], place
 
 
-def hidden(name: str, value: str) -> str:
-    """Return a value as the probe prints it: hashed if `name` is that of a secret."""
-    if UNKNOWN in value:
-        return UNKNOWN
-    is_secret = re.search(_SECRET, name, re.IGNORECASE) and not re.fullmatch("secret:[0-9a-f]{64}", value)
-    return f"secret:{sha256(value.encode())}" if is_secret else value
+def _unit_paths(unit: str) -> list[str]:
+    return [f"{directory}/{unit}.service" for directory in _UNIT_DIRECTORIES]
 
 
-def _hidden_arguments(words: Sequence[str]) -> Iterator[str]:
-    option = ""
-    for word in words:
-        name, equals, value = word.partition("=")
-        if word.startswith("-"):
-            yield f"{name}={hidden(name, value)}" if equals else word
-        else:
-            yield hidden(option, word)
-        option = word if word.startswith("-") and not equals else ""
+def _drop_in_directories(unit: str) -> list[FileTree]:
+    return [FileTree(f"{path}.d") for path in _unit_paths(unit)]
+
+
+def _unit_files(host: HostFacts, unit: str) -> tuple[list[str], list[str]]:
+    """Return the file of a unit, if it has one, and its drop-ins in the order in which they take effect."""
+    *local, packaged = _unit_paths(unit)
+    loaded = (host.value(Unit(unit)) or NO_UNIT).fragment
+    candidates = host.existing(map(FileText, filter(None, [*local, loaded, packaged])))
+    drop_ins = {}
+    for directory in reversed(_drop_in_directories(unit)):
+        for file in host.value(directory) or ():
+            if fnmatchcase(file.name, "[!.]*.conf") and file.path == f"{directory.path}/{file.name}":
+                drop_ins[file.name] = file.path
+    return [file.path for file in candidates if file.kind != "link"][:1], [drop_ins[name] for name in sorted(drop_ins)]
+
+
+def _transient(host: HostFacts, unit: str) -> unit_file.Settings:
+    """Return the settings of a unit that has no file."""
+    properties = (host.value(Unit(unit)) or NO_UNIT).properties
+    command = re.search(r"argv\[\]=(.*?) ;", properties.get("ExecStart", ""))
+    if command is None:
+        return {}
+    values = {"ExecStart": command[1], "Environment": properties.get("Environment", ""), "KillMode": ""}
+    return {name: [(value, "its unit")] for name, value in values.items()}
+
+
+def _last(service: unit_file.Settings, name: str, default: str) -> str:
+    values = service.get(name)
+    return values[-1][0] if values else default
+
+
+def _words(host: HostFacts, line: str) -> list[str]:
+    """Split a line of a unit as the host's systemd does. Its version is asked only if it matters."""
+    old, new = unit_file.split_as_219(line), unit_file.split_words(line)
+    if old != new and host.need(SystemdVersion()) <= unit_file.KEEPS_QUOTES:
+        return old
+    return new
+
+
+def _texts_of(process: ProcessDetails | None) -> dict[str, str]:
+    if process is None:
+        return {}
+    words = [*process.arguments, *(f"{name}={value}" for name, value in process.environment.items())]
+    return {f"/proc/{process.pid}": "\n".join(words)}
 
 
 def _options(words: Sequence[str]) -> Iterator[tuple[str, str]]:
@@ -381,32 +302,3 @@ def _options(words: Sequence[str]) -> Iterator[tuple[str, str]]:
         name, equals, value = word.partition("=")
         if word.startswith("-"):
             yield name, value if equals or following.startswith("-") else following
-
-
-def _variables(state: str, key: str) -> dict[str, str]:
-    return {name: value for name, _, value in (line.partition(" ") for line in values(state, key))}
-
-
-def _service(state: str, files: Mapping[str, str]) -> dict[str, list[tuple[str, str]]]:
-    """Return the values of each setting of a unit, each with its file. An empty value discards those before it."""
-    output = facts(state)
-    settings: dict[str, list[tuple[str, str]]] = {}
-    if "launch_fragment" not in output and (command := re.search(r"argv\[\]=(.*?) ;", output.get("script", ""))):
-        settings["ExecStart"] = [(command[1], "its unit")]  # a transient unit has no file
-        settings["Environment"] = [(output.get("unit_Environment", ""), "its unit")]
-    drop_ins = {path.rpartition("/")[2]: path for path in values(state, "launch_dropin")}
-    for path in (*values(state, "launch_fragment"), *(drop_ins[name] for name in sorted(drop_ins))):
-        for name, text in _lines(files.get(path, "").replace("\\\n", " ")):
-            value = re.sub("%[%A-Za-z]", lambda specifier: "%" if specifier[0] == "%%" else UNKNOWN, text)
-            settings[name] = [*settings.get(name, ()), (value, path)] if value else []
-    return settings
-
-
-def _environment_file(text: str) -> dict[str, str]:
-    """Parse an EnvironmentFile. Unlike a shell, systemd expands nothing and ignores lines with `export`."""
-    lines = _lines(text.replace("\\\n", ""))
-    return {name: " ".join(split_words(value)) if value.startswith(("'", '"')) else value for name, value in lines}
-
-
-def _lines(text: str) -> list[tuple[str, str]]:
-    return re.findall(r"""(?m)^[ \t]*(\w+)[ \t]*=[ \t]*("[^"]*"|'[^']*'|.*?)[ \t\r]*$""", text)

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import ServiceError, StepFailed
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.ssh.shell import facts
+from runbook.facts.fact import AnyFact
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import Secret, SecretReference
 from runbook.services.common.daemon.flags import Flags, FlagSource
 from runbook.services.common.http.client import Endpoint, Timeouts
@@ -104,11 +104,12 @@ class AsksForCredentials(ReportOnlyStep):
     def label(self) -> str:
         return f"credentials of {self.flags.unit}"
 
-    def probe(self) -> str:
-        return self.flags.probe
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return self.flags.needed_facts
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, state)
+        flags = Flags.read(self.flags, host_of(state))
         flags.require_known()
         # What only the process has does not count: its file may be gone.
         upcoming = (*flags.upcoming.values(), *flags.upcoming_variables.values())
@@ -158,7 +159,8 @@ class _OpenUrl(File):
     parameter: str = ""
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if _DIGEST.search(base64.b64decode(facts(state).get("content", "")).decode(errors="replace")):
+        present = self.present(host_of(state))
+        if present is not None and _DIGEST.search(present.text):
             raise _keep_digest(self.path, self.parameter)
         return super().plan(state, pending)
 

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field, replace
 
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText
-from runbook.facts.packages import RpmVersion
+from runbook.facts.files import HostFile, PathStatus
+from runbook.facts.packages import InstalledPackage, OwningPackage
+from runbook.facts.system import Clock
 from runbook.remote.diff import unified_diff
-from runbook.remote.engine.step import ANYTHING, Change, FactStep
-from runbook.remote.probes import unit_properties, values
-from runbook.remote.ssh.shell import Facts, facts, heredoc, quote
+from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
 from runbook.steps import Service
 from runbook.steps.services import starts
@@ -20,7 +20,7 @@ from runbook.wording import plural
 
 
 @dataclass(frozen=True)
-class _StartBlock(FactStep):
+class _StartBlock(Step):
     """A systemd drop-in that keeps a unit from starting for as long as the drop-in exists (ConditionPathExists)."""
 
     unit: str
@@ -36,11 +36,11 @@ class _StartBlock(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        return (FileText(self.path),)
+        return (PathStatus(self.path),)
 
     def exists_on(self, host: HostFacts) -> bool:
         """Return whether the host has the drop-in. Raises FactUnknown."""
-        return host.value(FileText(self.path)) is not None
+        return host.value(PathStatus(self.path)) is not None
 
 
 @dataclass(frozen=True)
@@ -63,10 +63,11 @@ class BlockUnitStart(_StartBlock):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        return (*super().needed_facts, RpmVersion(self.package))
+        return (*super().needed_facts, InstalledPackage(self.package))
 
-    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        if self.exists_on(host) or host.value(RpmVersion(self.package)) is not None:
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        host = host_of(state)
+        if self.exists_on(host) or host.value(InstalledPackage(self.package)) is not None:
             return None
         return Change("until it is configured", unified_diff(self.path, None, self._content))
 
@@ -87,8 +88,8 @@ class AllowUnitStart(_StartBlock):
     def label(self) -> str:
         return f"allow start of {self.unit}"
 
-    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        if not self.exists_on(host):
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if not self.exists_on(host_of(state)):
             return None
         return Change("remove the drop-in", f"-{self.path}\n")
 
@@ -115,53 +116,33 @@ class PackagedDaemon(Service):
     own_drop_ins: tuple[str, ...] = field(default=(), kw_only=True)
     allowed_drop_ins: tuple[str, ...] = field(default=(), kw_only=True)
 
-    def probe(self) -> str:
-        installed = f"rpm -q --qf '%{{INSTALLTIME}}' {quote(self.package)} 2>/dev/null"
-        return (
-            f'{super().probe()}! installed=$({installed}) || echo "installed=$installed"\n'
-            f"{unit_properties(self.name, dropins='DropInPaths')}{_PROBE_DROP_INS}"
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, InstalledPackage(self.package), Clock())
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change = super().plan(state, pending)
         if change is None or "restart" not in change.actions:
             return change
-        started = started_at(facts(state))
-        waiting = [path for changed, path in self.foreign_drop_ins(state) if started is not None and changed > started]
+        host = host_of(state)
+        started = self.started_on(host)
+        waiting = [file.path for file in self.foreign_drop_ins(host) if started is not None and file.changed > started]
         consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
         return activating(change, [f"drop-in: {path}" for path in waiting], consequence)
 
-    def foreign_drop_ins(self, state: str) -> list[tuple[float, str]]:
-        """Return each foreign drop-in: the time of its last change (seconds since 1970) and its path."""
-        drop_ins = (line.split(" ", 2) for line in values(state, "dropin"))
-        return [
-            (float(changed), path)
-            for changed, owned, path in drop_ins
-            if owned == "no" and path not in self.own_drop_ins and path.rpartition("/")[2] not in self.allowed_drop_ins
-        ]
+    def foreign_drop_ins(self, host: HostFacts) -> list[HostFile]:
+        """Return the foreign drop-ins on a host. Raises FactUnknown."""
+        paths = [path for path in self.unit_on(host).drop_ins if path not in self.own_drop_ins]
+        files = [file for file in host.existing(map(PathStatus, paths)) if file.name not in self.allowed_drop_ins]
+        return [file for file in files if host.value(OwningPackage(file.path)) is None]
 
-    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
-        reasons = super()._stale(present, state, pending)
-        started = started_at(present)
-        is_newer = "installed" in present and started is not None and int(present["installed"]) > started
+    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        reasons = super()._stale(host, pending)
+        package, started = host.value(InstalledPackage(self.package)), self.started_on(host)
+        is_newer = package is not None and started is not None and package.installed > started
         if is_newer or package_mark(self.package) in pending:
             reasons.append(package_mark(self.package))
         return reasons
-
-
-_PROBE_DROP_INS = """\
-for f in $dropins; do
-  owned=no; rpm -qf "$f" >/dev/null 2>&1 && owned=yes
-  if [ -e "$f" ]; then echo "dropin=$(stat -c %.Z "$f") $owned $f"; fi
-done
-"""
-
-
-def started_at(state: Facts) -> float | None:
-    """Return when the service's process started (seconds since 1970, by the host's clock); None if none runs."""
-    if not {"ticks", "uptime"} <= state.keys():
-        return None
-    return float(state["now"]) - float(state["uptime"]) + int(state["ticks"]) / int(state["hertz"])
 
 
 def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
@@ -187,11 +168,13 @@ class ConfiguredDaemon(PackagedDaemon):
     flags: FlagSource = field(kw_only=True)
     allowed: frozenset[str] = field(default=frozenset(), kw_only=True)
 
-    def probe(self) -> str:
-        return super().probe() + self.flags.probe
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *self.flags.needed_facts)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, state)
+        flags = Flags.read(self.flags, host_of(state))
+        flags.launch.require_known()
         if flags.elsewhere:
             assert flags.launch.process is not None
             is_due = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
@@ -219,14 +202,14 @@ class ConfiguredDaemon(PackagedDaemon):
             return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
         return change
 
-    def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
-        return Flags.read(self.flags, state).differences(self.allowed)
+    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
+        return Flags.read(self.flags, host).differences(self.allowed)
 
-    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
-        reasons = super()._stale(present, state, pending)
+    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        reasons = super()._stale(host, pending)
         if not reasons:
             return reasons
-        flags = Flags.read(self.flags, state)
+        flags = Flags.read(self.flags, host)
         reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
         if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
             return reasons

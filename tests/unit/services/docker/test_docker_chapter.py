@@ -11,7 +11,7 @@ from fake_marathon import parameters as fake_parameters
 from given_facts import on_hosts
 from opening import opener
 
-from runbook.facts.docker import RunningContainers
+from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.remote.checks import CheckResult
 from runbook.remote.hosts import Hosts, Output

@@ -13,7 +13,8 @@ from mesos_site import site
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
-from runbook.facts.docker import DockerInfo, InspectedContainer
+from runbook.facts.containers import InspectedContainer
+from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.docker import client

@@ -1,0 +1,95 @@
+"""Lines of the journal and of log files. They may contain secrets: mask them before they are shown.
+
+Sources: journalctl(1); answers of systemd 219-19 and 219-78 (tests/payloads/centos7/).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from runbook.facts.fact import Fetched, Missing, SingleFact, Unknown
+from runbook.facts.paths import FILE_SYSTEM
+
+_ABSENT = "No such file or directory"
+_NO_ENTRY = "Failed to get data: Cannot assign requested address"
+"""What 219-19 prints with `-o cat` if no entry matches. Its status is 1 then, with any format."""
+
+
+@dataclass(frozen=True)
+class LogLines:
+    """Lines of a log, the oldest first."""
+
+    lines: tuple[str, ...] = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Journal(SingleFact[LogLines]):
+    """The last `count` lines of the journal. `selection`: arguments of journalctl, such as `--since` and matches."""
+
+    selection: tuple[str, ...]
+    count: int = 300
+    format: str = "cat"
+
+    program = "journalctl"
+    # `tail`, because before systemd 254 `-n` with `--since` shows the first lines (issues 1477 and 26657).
+    script = """\
+count=$1; shift
+{ journalctl -q --no-pager "$@"; echo "status $?"; } | tail -n "$((count + 1))\""""
+    seconds = 60
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return (str(self.count), "-o", self.format, *self.selection)
+
+    def read(self, fetched: Fetched) -> LogLines | Unknown:
+        *lines, status = fetched.out.splitlines()
+        is_empty = status == "status 1" and not lines and fetched.err.strip() in ("", _NO_ENTRY)
+        if status != "status 0" and not is_empty:
+            return fetched.failure(self.program)
+        return LogLines(tuple(lines))
+
+
+@dataclass(frozen=True)
+class LogEnd(SingleFact[LogLines]):
+    """The lines in the last `size` bytes of a file. The first may be cut."""
+
+    path: str
+    size: int = 65536
+
+    program = FILE_SYSTEM
+    script = 'exec tail -v -c "$2" -- "$1"'  # the heading tells an empty file from no answer
+    statuses = (0, 1)
+
+    def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        if fetched.status:
+            return Missing() if _ABSENT in fetched.err else fetched.failure(self.program)
+        heading, *lines = fetched.out.splitlines()
+        if not heading.startswith("==> "):
+            raise ValueError("the heading is missing")
+        return LogLines(tuple(lines))
+
+
+@dataclass(frozen=True)
+class MatchingLines(SingleFact[LogLines]):
+    """The lines of a file of any size in which one of some extended regular expressions is found."""
+
+    path: str
+    patterns: tuple[str, ...]
+
+    program = FILE_SYSTEM
+    script = 'exec grep -aE -e "$2" -- "$1"'
+    statuses = (0, 1, 2)
+    seconds = 300
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return (self.path, "|".join(f"({pattern})" for pattern in self.patterns))
+
+    def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        if fetched.status == 2 and _ABSENT in fetched.err:
+            return Missing()
+        lines = tuple(fetched.out.splitlines())
+        if fetched.err or fetched.status != (0 if lines else 1):
+            return fetched.failure(self.program)
+        return LogLines(lines)

@@ -1,0 +1,48 @@
+"""Secret values of flags and variables become hashes, so that they can be compared but never shown."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from runbook.hashing import sha256
+from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
+from runbook.services.common.daemon.start_script import UNKNOWN
+
+_SECRET = re.compile("|".join(word.replace("_", "[-_]?") for word in SECRET_WORDS), re.IGNORECASE)
+
+
+def is_secret(name: str) -> bool:
+    """Return whether a flag or variable with this name holds a secret."""
+    return _SECRET.search(name) is not None
+
+
+def hidden(name: str, value: str) -> str:
+    """Return a value on one line, or its hash if `name` is that of a secret."""
+    if UNKNOWN in value:
+        return UNKNOWN
+    if is_secret(name) and not re.fullmatch("secret:[0-9a-f]{64}", value):
+        return f"secret:{sha256(value.encode())}"
+    return value.replace("\n", " ")
+
+
+def hidden_variables(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return variables with `hidden` values."""
+    return {name: hidden(name, value) for name, value in variables.items()}
+
+
+def hidden_arguments(words: Sequence[str]) -> Iterator[str]:
+    """Yield the words of a command with `hidden` values, whether a value follows `=` or is the next word."""
+    option = ""
+    for word in words:
+        name, equals, value = word.partition("=")
+        if word.startswith("-"):
+            yield f"{name}={hidden(name, value)}" if equals else word
+        else:
+            yield hidden(option, word)
+        option = word if word.startswith("-") and not equals else ""
+
+
+def shown(value: str) -> str:
+    """Return a `hidden` value as people may see it."""
+    return MASK if value.startswith("secret:") else mask_arguments(value)
