@@ -6,10 +6,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Self
 
-from runbook.facts.docker import IF_INSTALLED, DockerFact, inspected_objects
-from runbook.facts.fact import FactAnswer, Fetched, Found
+from runbook.facts.docker import IF_INSTALLED, NOT_INSTALLED, DockerFact, inspected_objects
+from runbook.facts.fact import FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.host import HostFacts
+from runbook.facts.logs import LogLines
+from runbook.facts.paths import LARGEST
 from runbook.facts.processes import variables
+
+# `table` prints a heading, which tells a host without containers from a client that printed nothing.
+_TABLE = "'table {{.ID}}|{{.Names}}|{{.Image}}|{{.RunningFor}}|{{.Status}}|{{.Ports}}|{{.Command}}'"
 
 
 @dataclass(frozen=True)
@@ -29,11 +34,7 @@ class ListedContainer:
 class RunningContainers(DockerFact[tuple[ListedContainer, ...]]):
     """The containers that run, the newest first."""
 
-    # `table` prints a heading, which tells a host without containers from a client that printed nothing.
-    script = (
-        f"{IF_INSTALLED}exec docker ps --no-trunc --format "
-        r"'table {{.ID}}|{{.Names}}|{{.Image}}|{{.RunningFor}}|{{.Status}}|{{.Ports}}|{{.Command}}'"
-    )
+    script = f"{IF_INSTALLED}exec docker ps --no-trunc --format {_TABLE}"
 
     @classmethod
     def parse_installed(
@@ -45,8 +46,16 @@ class RunningContainers(DockerFact[tuple[ListedContainer, ...]]):
         return dict.fromkeys(asked, Found(tuple(map(_listed, rows))))
 
 
+@dataclass(frozen=True)
+class AllContainers(RunningContainers):
+    """The containers, also those that have ended or never ran, the newest first."""
+
+    script = f"{IF_INSTALLED}exec docker ps -a --no-trunc --format {_TABLE}"
+
+
 def _listed(row: str) -> ListedContainer:
-    container_id, name, image, created, status, ports, command = row.split("|", 6)
+    container_id, names, image, created, status, ports, command = row.split("|", 6)
+    name = next((name for name in names.split(",") if "/" not in name), names)  # a link adds the alias `other/name`
     return ListedContainer(container_id, name, image, command, created, status, ports)
 
 
@@ -98,6 +107,39 @@ class InspectedContainer(DockerFact[ContainerDetails]):
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ContainerDetails]]:
         return inspected_objects(asked, fetched, ContainerDetails)
+
+
+@dataclass(frozen=True)
+class ContainerLog(SingleFact[LogLines]):
+    """The last `count` lines that a container wrote to either stream, at most 256 KiB. `id` may be its name.
+
+    Unknown if Docker's log driver does not let `docker logs` read them.
+    """
+
+    id: str
+    count: int = 20
+    timestamps: bool = False
+
+    program = DockerFact.program
+    script = f"""{IF_INSTALLED}\
+{{ docker logs "$@" 2>&1; printf '\\nstatus %s\\n' "$?"; }} | tail -c {LARGEST}"""
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        if self.timestamps:
+            return ("--timestamps", "--tail", str(self.count), self.id)
+        return ("--tail", str(self.count), self.id)
+
+    def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
+        if fetched.out.strip() == NOT_INSTALLED:
+            return Missing()
+        text, status = fetched.out.rsplit("\nstatus ", 1)
+        lines = text.removesuffix("\n").split("\n") if text else []
+        if int(status) == 0:
+            return LogLines(tuple(lines))
+        if f"No such container: {self.id}" in text:
+            return Missing()
+        return Fetched(int(status), err=text).failure(self.program)
 
 
 def running_containers(host: HostFacts) -> dict[ListedContainer, InspectedContainer] | None:

@@ -19,7 +19,7 @@ from runbook.secrets import mask
 T = TypeVar("T")
 Asked = TypeVar("Asked", bound=AnyFact)
 
-_NO_DOCKER = "no docker"
+NOT_INSTALLED = "no docker"
 
 LEAVE_STOPPED = """\
 case $(systemctl is-active docker.socket docker.service 2>/dev/null) in
@@ -29,7 +29,7 @@ esac
 """
 """The sh text after which no client starts a stopped Docker, as one does that connects to a socket of systemd."""
 
-IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {_NO_DOCKER}; exit; }}\n{LEAVE_STOPPED}"
+IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {NOT_INSTALLED}; exit; }}\n{LEAVE_STOPPED}"
 
 
 class DockerFact(Fact[T]):
@@ -39,7 +39,7 @@ class DockerFact(Fact[T]):
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
-        if fetched.out.strip() == _NO_DOCKER:
+        if fetched.out.strip() == NOT_INSTALLED:
             return dict.fromkeys(asked, Missing())
         return cls.parse_installed(asked, fetched)
 
