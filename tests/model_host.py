@@ -22,6 +22,7 @@ from runbook.facts.files import (
     RealPath,
     WrongLabel,
 )
+from runbook.facts.listeners import ListeningSocket, ListeningSockets
 from runbook.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles, PackageVersion
 from runbook.facts.processes import (
     CommandLines,
@@ -32,7 +33,7 @@ from runbook.facts.processes import (
     ProcessTable,
     ProcessWords,
 )
-from runbook.facts.system import Clock, HostClock, ReaderId
+from runbook.facts.system import Clock, HostClock, ReaderId, SystemName, Uname
 from runbook.facts.units import ManagerEnvironment, SystemdVersion, Unit, UnitState
 from runbook.remote.engine.step import Change, ProbedState, Step
 
@@ -57,6 +58,7 @@ class ModelHost:
     packages: dict[str, PackageVersion] = field(default_factory=dict)
     owners: dict[str, str] = field(default_factory=dict)
     """The package of each path that has one."""
+    sockets: list[ListeningSocket] = field(default_factory=list)
     clock: HostClock = CLOCK
     given: dict[object, Any] = field(default_factory=dict)
 
@@ -95,6 +97,11 @@ class ModelHost:
         usual = {"load": "loaded", "enablement": "enabled", "id": f"{name}.service", "main_pid": pid}
         usual |= {"active": "active", "sub": "running"} if pid else {"active": "inactive", "sub": "dead"}
         self.units[name] = UnitState(**usual | state)
+        return self
+
+    def listen(self, port: int, pid: int | None = None, address: str = "*") -> ModelHost:
+        """Add a TCP socket. Without `pid`, its process is not visible."""
+        self.sockets.append(ListeningSocket("tcp", address, port, {pid: ""} if pid else {}))
         return self
 
     # asking it
@@ -161,6 +168,10 @@ class ModelHost:
                 return () if name in self.packages else None
             case Clock():
                 return self.clock
+            case ListeningSockets():
+                return tuple(self.sockets)
+            case Uname():
+                return SystemName(self.name)
             case ReaderId():
                 return 0
         raise NotImplementedError(f"the model of {self.name} has no answer to {fact}")

@@ -1,10 +1,62 @@
-"""The host as a whole: its clock, its users and its programs."""
+"""The host as a whole: its names, its clock, its users and its programs."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from runbook.facts.fact import Fetched, Missing, SingleFact
+from runbook.facts.files import FileText, text_of
+from runbook.facts.host import HostFacts
+
+
+@dataclass(frozen=True)
+class SystemName:
+    """The host's own name, the release of its kernel, and its architecture."""
+
+    hostname: str
+    kernel: str = "3.10.0-327.el7.x86_64"
+    machine: str = "x86_64"
+
+
+class Uname(SingleFact[SystemName]):
+    """The names that the kernel reports."""
+
+    program = "uname"
+    script = "exec uname -nrm"
+
+    def read(self, fetched: Fetched) -> SystemName:
+        hostname, kernel, machine = fetched.out.split()
+        if not kernel[0].isdigit():
+            raise ValueError("the kernel has no version")
+        return SystemName(hostname, kernel, machine)
+
+
+HOSTS_FILE = "/etc/hosts"
+NAME_FACTS = (Uname(), FileText(HOSTS_FILE))
+"""The facts that `loopback_names` reads."""
+
+
+def loopback_names(host: HostFacts, *names: str) -> tuple[tuple[str, str, int], ...]:
+    """Return those of the host's own names and of `names` that /etc/hosts maps to a loopback address.
+
+    Each is a tuple (name, address, line number). Only IPv4 addresses count, and only the first line with a name, as for
+    the resolver (hosts(5)). The usual entry, `localhost` with 127.0.0.1, is left out. Raises FactUnknown.
+    """
+    host.load(NAME_FACTS)
+    entries: dict[str, tuple[str, int]] = {}
+    for number, line in enumerate((text_of(host, HOSTS_FILE) or "").split("\n"), start=1):
+        words = line.partition("#")[0].lower().split()
+        if words and re.fullmatch(r"[0-9.]+", words[0]):
+            for alias in words[1:]:
+                entries.setdefault(alias, (words[0], number))
+    hostname = host.need(Uname()).hostname
+    result = []
+    for name in dict.fromkeys([hostname, hostname.partition(".")[0], *names]):
+        address, number = entries.get(name.lower(), ("", 0))
+        if address.startswith("127.") and (name, address) != ("localhost", "127.0.0.1"):
+            result.append((name, address, number))
+    return tuple(result)
 
 
 class ReaderId(SingleFact[int]):
