@@ -78,7 +78,7 @@ class MatchingLines(SingleFact[LogLines]):
     patterns: tuple[str, ...]
 
     program = FILE_SYSTEM
-    script = 'exec grep -aE -e "$2" -- "$1"'
+    script = 'exec grep -aHE -e "$2" -- "$1"'  # the file's name before each line tells it from other output
     statuses = (0, 1, 2)
     seconds = 300
 
@@ -89,7 +89,10 @@ class MatchingLines(SingleFact[LogLines]):
     def read(self, fetched: Fetched) -> LogLines | Missing | Unknown:
         if fetched.status == 2 and _ABSENT in fetched.err:
             return Missing()
-        lines = tuple(fetched.out.splitlines())
+        *lines, rest = fetched.out.split("\n")
         if fetched.err or fetched.status != (0 if lines else 1):
             return fetched.failure(self.program)
-        return LogLines(lines)
+        prefix = f"{self.path}:"
+        if rest or not all(line.startswith(prefix) for line in lines):
+            raise ValueError("a line is not from the file")
+        return LogLines(tuple(line.removeprefix(prefix) for line in lines))

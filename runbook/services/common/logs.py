@@ -7,15 +7,18 @@ WARNING, ERROR) to the newest. Everything also passes through `logger` to syslog
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
 import pandas as pd
 
+from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts.files import LinkStatus, PathStatus
+from runbook.facts.logs import Journal, LogEnd, MatchingLines
+from runbook.facts.units import NO_UNIT, Unit
 from runbook.findings import Finding, Findings
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
+from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.known_failures import KnownFailure, find_failures
@@ -28,45 +31,39 @@ RECENT = "3 min ago"
 LogDirectory = str | DaemonDirectories
 """A path, or the flag of a daemon that names it."""
 
+DELIVERY_CHECK = "runbook: delivery check"
+"""The start of the test line that the runbook logs under the name of each daemon."""
 
-def _run(hosts: Hosts, directory: LogDirectory, script: Callable[[str], str]) -> dict[str, Output]:
-    return hosts.run(script(directory)) if isinstance(directory, str) else directory.run(hosts, script)
+_LEVELS = ("INFO", "WARNING", "ERROR", "FATAL")
+_NO_LOG = "nothing yet"
+
+
+def _path_on(host: HostFacts, directory: LogDirectory) -> str:
+    return directory if isinstance(directory, str) else directory.on(host)[0]
 
 
 def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     """Return a table of a program's log links on each host: the file that each points to, its size and last change."""
     rows: list[tuple[str, ...]] = []
-    outputs = _run(hosts, directory, lambda path: links_probe(path, program))
-    for host, output in outputs.items():
-        files = [tuple(line.split(" ", 3)) for line in values(output.stdout, "link")]
-        rows += [(host, *file) for file in files] or [(host, "", "", _reason(output), "")]
+    for host, files in hosts.examine(lambda host: list(_links(host, _path_on(host, directory), program))).items():
+        if isinstance(files, Unknown):
+            rows.append((host, "", "", str(files), ""))
+        else:
+            rows += [(host, *file) for file in files] or [(host, "", "", _NO_LOG, "")]
     frame = pd.DataFrame(rows, columns=["host", "link", "bytes", "last written (UTC)", "points to"])
     frame["bytes"] = whole_numbers(frame["bytes"])
-    frame["last written (UTC)"] = frame["last written (UTC)"].str.replace("T", " ")
     return Table(frame, f"{program}: logs in {directory if isinstance(directory, str) else 'its log_dir'}")
 
 
-def links_probe(directory: str, program: str) -> str:
-    """Return the sh text whose output `links` shows."""
-    return _LINKS.format(directory=quote(directory), program=quote(program))
+def _links(host: HostFacts, directory: str, program: str) -> Iterator[tuple[str, ...]]:
+    paths = [f"{directory}/{program}.{level}" for level in _LEVELS]
+    host.load([*map(PathStatus, paths), *map(LinkStatus, paths)])
+    for file in host.existing(map(PathStatus, paths)):
+        if file.is_link and file.kind != "link":
+            written = datetime.fromtimestamp(file.modified, UTC)
+            yield file.name, str(file.size), f"{written:%Y-%m-%d %H:%M:%S}", host.need(LinkStatus(file.path)).target
 
 
-_LINKS = """\
-cd {directory} 2>/dev/null || exit 0
-for level in INFO WARNING ERROR FATAL; do
-  f={program}.$level
-  [ -L "$f" ] && [ -e "$f" ] || continue
-  echo "link=$f $(stat -L -c %s "$f") $(TZ=UTC date -r "$f" +%Y-%m-%dT%H:%M:%S) $(readlink "$f")"
-done
-"""
-
-
-# systemd-journald writes this when it drops lines: sd-messages.h, SD_MESSAGE_JOURNAL_DROPPED ('Suppressed N messages
-# from /system.slice/UNIT'). 219 drops lines of a unit beyond 1000 in 30 s (journald-server.c), 252 beyond 10000.
-_SUPPRESSED = """\
-journalctl -q -o cat --no-pager --since {since} MESSAGE_ID=a596d6fe7bfa4994828e72309e95d61e 2>/dev/null |
-  grep -F {units} | tail -n 3 | sed 's/^/suppressed=/'
-"""
 RAISE_LIMIT = (
     "the files of Mesos in its log_dir are complete. Set RateLimitBurst=10000 in /etc/systemd/journald.conf, which "
     "takes effect at the next boot. Do not restart journald: before CentOS 7.5 that cuts off the output of every "
@@ -79,10 +76,18 @@ Source for Docker: moby/moby#19728.
 """
 
 
-def suppressed(programs: Iterable[str], since: str) -> str:
-    """Return the sh text that prints, as `suppressed=`, how many lines of these programs journald dropped."""
-    units = " ".join(f"-e {quote(f'/{program}.service')}" for program in programs)
-    return _SUPPRESSED.format(since=quote(since), units=units)
+def _drops(since: str) -> Journal:
+    """Return the fact of journald's lines 'Suppressed N messages from /system.slice/UNIT'.
+
+    219 drops lines of a unit beyond 1000 in 30 s (journald-server.c), 252 beyond 10000. The id is that of
+    SD_MESSAGE_JOURNAL_DROPPED in sd-messages.h.
+    """
+    return Journal(("--since", since, "MESSAGE_ID=a596d6fe7bfa4994828e72309e95d61e"), 3000)
+
+
+def _about(units: Iterable[str], drops: Iterable[str]) -> list[str]:
+    names = [f"/{unit}.service" for unit in units]
+    return [line for line in drops if any(name in line for name in names)][-3:]
 
 
 def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int) -> Table:
@@ -90,33 +95,36 @@ def last_lines(hosts: Hosts, directory: str, programs: Iterable[str], lines: int
 
     If journald dropped lines of a program within the last day, a row shows how many.
     """
-    rows = []
-    for host, output in hosts.run(last_lines_probe(directory, programs, lines)).items():
-        files = re.findall(r"^file=(\S+) (\d+)\n(.*?)(?=^file=|\Z)", output.stdout, re.MULTILINE | re.DOTALL)
-        rows += [(host, name, size, _shortened(text, 400)) for name, size, text in files] or [
-            (host, "", "", _reason(output))
-        ]
-        if dropped := values(output.stdout, "suppressed"):
-            rows.append((host, "⚠ journald", "", "\n".join([*dropped, f"no log has these lines: {RAISE_LIMIT}"])))
+    programs = tuple(programs)
+    rows: list[tuple[str, ...]] = []
+    for host, logs in hosts.examine(lambda host: list(_last_lines(host, directory, programs, lines))).items():
+        if isinstance(logs, Unknown):
+            rows.append((host, "", "", str(logs)))
+        else:
+            rows += [(host, *log) for log in logs]
     frame = pd.DataFrame(rows, columns=["host", "log", "bytes", "last lines"])
     frame["bytes"] = whole_numbers(frame["bytes"])
     return Table(frame, f"the last lines of each log in {directory}", logs=("last lines",))
 
 
-def last_lines_probe(directory: str, programs: Iterable[str], lines: int) -> str:
-    """Return the sh text whose output `last_lines` shows."""
-    programs = tuple(programs)
-    names = " ".join(quote(f"{program}.log") for program in programs)
-    return suppressed(programs, "1 day ago") + _LAST.format(directory=quote(directory), names=names, lines=lines)
-
-
-_LAST = """\
-cd {directory} 2>/dev/null || exit 0
-for f in {names}; do
-  [ -f "$f" ] || continue
-  echo "file=$f $(stat -c %s "$f")"; tail -c 65536 "$f" | grep -av 'HTTP GET for' | tail -n {lines}; echo
-done
-"""
+def _last_lines(host: HostFacts, directory: str, programs: tuple[str, ...], count: int) -> Iterator[tuple[str, ...]]:
+    paths, drops = [f"{directory}/{program}.log" for program in programs], _drops("1 day ago")
+    files = [file for file in host.existing(map(PathStatus, paths)) if file.kind == "file"]
+    host.load([drops, *(LogEnd(file.path) for file in files)])
+    if not files:
+        yield "", "", _NO_LOG
+    for file in files:
+        match host[LogEnd(file.path)]:
+            case Found(log):
+                lines = [line for line in log.lines if "HTTP GET for" not in line]
+                yield file.name, str(file.size), _shortened(lines[max(0, len(lines) - count) :], 400)
+            case Unknown() as unknown:
+                yield file.name, str(file.size), f"unknown: {unknown}"
+    match host[drops]:
+        case Found(log) if dropped := _about(programs, log.lines):
+            yield "⚠ journald", "", "\n".join([*dropped, f"no log has these lines: {RAISE_LIMIT}"])
+        case Unknown() as unknown:
+            yield "⚠ journald", "", f"unknown whether it dropped lines: {unknown}"
 
 
 # milestones
@@ -148,10 +156,15 @@ def reached_milestones(
     hosts: Hosts, directory: LogDirectory, program: str, milestones: Milestones
 ) -> dict[str, Reached]:
     """Return the milestones found in each host's current log, by host name."""
-    return {
-        host: Reached(find_milestones(output.stdout.splitlines(), milestones), "" if output.ok else _reason(output))
-        for host, output in _run(hosts, directory, lambda path: milestones_probe(path, program, milestones)).items()
-    }
+
+    def read(host: HostFacts) -> Reached:
+        lines = logged_lines(host, directory, program, milestones.values())
+        if lines is None:
+            return Reached({}, f"no {program}.INFO yet")
+        return Reached(find_milestones(lines, milestones))
+
+    logs = hosts.examine(read)
+    return {host: Reached({}, str(log)) if isinstance(log, Unknown) else log for host, log in logs.items()}
 
 
 def milestones_table(hosts: Hosts, directory: LogDirectory, program: str, milestones: Milestones) -> Table:
@@ -170,17 +183,13 @@ def draw_milestones(logs: Mapping[str, Reached], program: str, milestones: Miles
     return Table(frame, f"{program}.INFO: milestones of the start", states=tuple(milestones))
 
 
-NO_LOG = 2
-"""The exit status of `milestones_probe` if the program has no log."""
-
-
-def milestones_probe(directory: str, program: str, milestones: Milestones) -> str:
-    """Return the sh text that searches a program's current log for milestone lines."""
-    expressions = " ".join(f"-e {quote(as_extended(pattern.pattern))}" for pattern in milestones.values())
-    # grep exits with 1 if no line matches, and with 2 if there is no log
-    log = quote(f"{directory}/{program}.INFO")
-    missing = f'echo "no {program}.INFO yet" >&2; exit {NO_LOG}'
-    return f"[ -e {log} ] || {{ {missing}; }}\ngrep -aE {expressions} {log} || [ $? -eq 1 ]\n"
+def logged_lines(
+    host: HostFacts, directory: LogDirectory, program: str, patterns: Iterable[re.Pattern[str]]
+) -> tuple[str, ...] | None:
+    """Return the lines of a program's current log that match a pattern; None if it has no log. Raises StepFailed."""
+    expressions = tuple(as_extended(pattern.pattern) for pattern in patterns)
+    log = host.value(MatchingLines(f"{_path_on(host, directory)}/{program}.INFO", expressions))
+    return None if log is None else log.lines
 
 
 def as_extended(pattern: str) -> str:
@@ -192,54 +201,74 @@ def as_extended(pattern: str) -> str:
 
 # diagnosis
 
+NOT_EXECUTABLE = KnownFailure(
+    "the program cannot be executed",
+    re.compile(r"Failed at step EXEC spawning|status=203/EXEC"),
+    cause="systemd cannot execute the unit's program: it is missing, or not executable",
+    hint="check the path in ExecStart (systemctl cat UNIT); if it belongs to a package, reinstall that package",
+    source="systemd.exec(5), EXIT_EXEC; src/core/execute.c of systemd 219",
+)
+
+
+def output_of(unit: str, program: str) -> tuple[str, ...]:
+    """Return the arguments of journalctl that match the output of a daemon.
+
+    The output reaches the journal through `logger`, under the name of the program and not always under its unit.
+    """
+    return f"_SYSTEMD_UNIT={unit}.service", "+", f"SYSLOG_IDENTIFIER={program}"
+
 
 def explain(hosts: Hosts, program: str, failures: Iterable[KnownFailure], *, unit: str | None = None) -> Findings:
     """Return why a program does not run, or not correctly: the known `failures` in each host's recent log lines.
 
-    If no known failure is found and the program does not run, its last log lines are the evidence. `unit` is the name
-    of its unit, if that is not `program`.
+    If no known failure is found and the program does not run, the evidence is its last log lines and systemd's last
+    messages about its unit. `unit` is the name of that unit, if that is not `program`.
     """
     failures, unit = tuple(failures), unit or program
-    names = {"program": quote(program), "unit": quote(f"{unit}.service"), "since": quote(RECENT)}
-    outputs = hosts.run(_JOURNAL.format(**names, suppressed=suppressed([unit], RECENT).rstrip()))
-    findings = (finding for host, output in outputs.items() for finding in _explained(host, output, failures))
+    findings: list[Finding] = []
+    for host, causes in hosts.examine(lambda host: list(_explained(host, program, unit, failures))).items():
+        findings += [_unread(host, causes, "unknown")] if isinstance(causes, Unknown) else causes
     return Findings(program, tuple(findings))
 
 
-def _explained(host: str, output: Output, failures: Iterable[KnownFailure]) -> Iterator[Finding]:
-    state, _, text = output.stdout.partition("\n")
-    lines = [
-        line
-        for line in text.splitlines()
-        # a program that refuses its flags prints its usage, indented
-        if line[:1].strip() and "http.cpp" not in line and not line.startswith("suppressed=")
-    ]
+def _explained(host: HostFacts, program: str, unit: str, failures: Iterable[KnownFailure]) -> Iterator[Finding]:
+    output = Journal(("--since", RECENT, *output_of(unit, program)))
+    messages = Journal(("--since", RECENT, f"UNIT={unit}.service"), 20)
+    journals = (output, messages, _drops(RECENT))
+    host.load([Unit(unit), *journals])
+    printed, reported, drops = (_lines_if_known(host, journal) for journal in journals)
+    # a program that refuses its flags prints its usage, indented
+    lines = [line for line in printed if line[:1].strip() and "http.cpp" not in line and DELIVERY_CHECK not in line]
     logged = find_failures(lines, failures)
-    yield from (failure.finding(host) for failure in logged)
-    if not logged and state != "active":
-        evidence = "\n".join(
-            [f"state {state or 'unknown'}", _shortened("\n".join(lines[-8:]), 1000) or "no recent log lines"]
-        )
-        yield Finding(host, "it does not run, and its log shows no known cause", evidence, "read its log")
-    if dropped := values(text, "suppressed"):
-        yield Finding(host, "journald dropped log lines: the cause may be missing", dropped[-1], RAISE_LIMIT)
+    state = _state(host, unit)
+    if state != "active":
+        logged += find_failures(reported, [NOT_EXECUTABLE])
+    yield from (failure.finding(host.name) for failure in logged)
+    if unknown := [answer for fact in (*journals, Unit(unit)) if isinstance(answer := host[fact], Unknown)]:
+        yield _unread(host.name, unknown[0], state)
+    elif not logged and state != "active":
+        last = _shortened([*lines[-8:], *reported[-6:]], 1000) or "no recent log lines"
+        cause = "it does not run, and its log shows no known cause"
+        yield Finding(host.name, cause, f"state {state}\n{last}", "read its log")
+    if dropped := _about([unit], drops):
+        yield Finding(host.name, "journald dropped log lines: the cause may be missing", dropped[-1], RAISE_LIMIT)
 
 
-# The output reaches the journal through `logger`, under the name of the program and not always under its unit.
-# `tail`, because before systemd 254 `-n` with `--since` shows the first lines, not the last (issues 1477 and 26657).
-_JOURNAL = """\
-systemctl is-active {unit}
-journalctl -q -o cat --no-pager --since {since} _SYSTEMD_UNIT={unit} + SYSLOG_IDENTIFIER={program} |
-  tail -n 300
-{suppressed}
-"""
+def _lines_if_known(host: HostFacts, journal: Journal) -> tuple[str, ...]:
+    answer = host[journal]
+    return answer.value.lines if isinstance(answer, Found) else ()
 
 
-def _shortened(text: str, width: int) -> str:
+def _state(host: HostFacts, unit: str) -> str:
+    if isinstance(host[Unit(unit)], Unknown):
+        return "unknown"
+    return (host.value(Unit(unit)) or NO_UNIT).active
+
+
+def _unread(host: str, unknown: Unknown, state: str) -> Finding:
+    return Finding(host, "its state or its log could not be read", f"state {state}\n{unknown}", "read its log")
+
+
+def _shortened(lines: Iterable[str], width: int) -> str:
     """Mask log lines, then cut each to `width`: a secret that was cut first would no longer be recognised."""
-    return "\n".join(line[:width] for line in mask(text).rstrip().splitlines())
-
-
-def _reason(output: Output) -> str:
-    """Return why a host shows no log."""
-    return output.failure("nothing yet")
+    return "\n".join(line[:width] for line in mask("\n".join(lines)).rstrip().splitlines())
