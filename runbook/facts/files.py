@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import ClassVar, Self, TypeVar
 
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, Unknown
@@ -94,6 +95,19 @@ class Listing(_PathFact[tuple[HostFile, ...]]):
 
     def _entry(self, paths: FoundPaths, file: HostFile) -> HostFile:
         return file
+
+
+def matching_files(host: HostFacts, pattern: str) -> list[HostFile]:
+    """Return the status of what an absolute pattern of the shell matches, sorted. Raises FactUnknown."""
+    paths = [""]
+    for part in filter(None, pattern.split("/")):
+        if not re.search(r"[*?[]", part):
+            paths = [f"{path}/{part}" for path in paths]
+            continue
+        entries = [file for listing in host.existing(Listing(path or "/") for path in paths) for file in listing]
+        visible = [file for file in entries if part.startswith(".") or not file.name.startswith(".")]
+        paths = [file.path for file in visible if fnmatchcase(file.name, part)]
+    return host.existing(map(PathStatus, paths))
 
 
 class FileTree(Listing):

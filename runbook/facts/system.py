@@ -134,3 +134,47 @@ class Usage(SingleFact[str]):
         if "--" not in fetched.out:
             raise ValueError("no flag is listed")
         return fetched.out
+
+
+@dataclass(frozen=True)
+class ProgramVersion(SingleFact[str]):
+    """The first line that an installed program prints for `--version`."""
+
+    name: str
+
+    program = "a program for its version"
+    script = 'command -v "$1" >/dev/null || { echo none; exit; }\nexec "$1" --version'
+
+    def read(self, fetched: Fetched) -> str | Missing:
+        line = fetched.out.splitlines()[0]
+        if line == "none":
+            return Missing()
+        if not re.search(r"\d\.\d", line):
+            raise ValueError("no version is shown")
+        return line
+
+
+@dataclass(frozen=True)
+class HostCapacity:
+    """The number of online processors, and the memory in bytes."""
+
+    processors: int
+    memory: int
+
+
+class Capacity(SingleFact[HostCapacity]):
+    """The processors and the memory of the host."""
+
+    program = "the kernel"
+    script = "getconf _NPROCESSORS_ONLN && exec grep ^MemTotal: /proc/meminfo"
+
+    def read(self, fetched: Fetched) -> HostCapacity:
+        processors, _, kilobytes, _ = fetched.out.split()
+        return HostCapacity(int(processors), int(kilobytes) * 1024)
+
+
+BOOT_ID = FileText("/proc/sys/kernel/random/boot_id")
+"""The file whose text is different after each boot."""
+
+OWN_CGROUPS = FileText("/proc/self/cgroup")
+"""The file with a line for each hierarchy of cgroups. That of the unified hierarchy begins with `0::`."""
