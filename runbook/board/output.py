@@ -6,13 +6,15 @@ documentation, 'Sandbox'; `src/slave/paths.cpp`.
 
 from __future__ import annotations
 
+import glob
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal
 
 from runbook.errors import StepFailed
-from runbook.remote.ssh.shell import decoded, facts, quote
+from runbook.facts import HostFacts
+from runbook.facts.files import matching_files
+from runbook.facts.logs import LogEnd
 from runbook.secrets import mask
-from runbook.services.docker.client import failure
 from runbook.services.mesos.flags import SLAVE, directories
 
 if TYPE_CHECKING:
@@ -25,25 +27,18 @@ ReadOutput = Callable[[str, str, Stream], str]
 BYTES = 32_768
 """Number of bytes at the end of the output that are shown."""
 
-_TAIL = """\
-f=
-for d in {work_dir}/slaves/*/frameworks/*/executors/{task}/runs/latest; do
-  if [ -f "$d"/{stream} ]; then f=$d/{stream}; fi
-done
-[ -n "$f" ] || {{ echo 'the sandbox has been removed' >&2; exit 1; }}
-echo "output=$(tail -c {count} "$f" | base64 | tr -d '\\n')"
-"""
-
 
 def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
     """Return the end of what a task has printed, without secrets. Raises StepFailed, and HostUnreachable."""
 
-    def script(work_dir: str) -> str:
-        return _TAIL.format(work_dir=quote(work_dir), task=quote(task), stream=stream, count=BYTES)
+    def read(facts: HostFacts) -> str | None:
+        (work_dir,) = directories(hosts.site, SLAVE, "work_dir").on(facts)
+        run = f"{glob.escape(work_dir)}/slaves/*/frameworks/*/executors/{glob.escape(task)}/runs/latest"
+        files = [file for file in matching_files(facts, f"{run}/{stream}") if file.kind == "file"]
+        end = facts.value(LogEnd(files[-1].path, BYTES)) if files else None
+        return None if end is None else "".join(f"{line}\n" for line in end.lines)
 
-    output = directories(hosts.site, SLAVE, "work_dir").run(hosts.only(host), script, deadline=20.0)[host]
-    if output.error is not None:
-        raise output.error
-    if not output.ok:
-        raise StepFailed(f"{host}: no output of {task}: {failure(output)}", "select a running task")
-    return mask(decoded(facts(output.stdout).get("output", "")))
+    output = hosts.only(host).examine_checked(read)[host]
+    if output is None:
+        raise StepFailed(f"{host}: no output of {task}: the sandbox has been removed", "select a running task")
+    return mask(output)

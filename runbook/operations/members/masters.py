@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from runbook.facts import HostFacts
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
@@ -18,8 +19,6 @@ from runbook.services.mesos.checks import REPLICA, MasterEnsemble, masters_of
 from runbook.services.mesos.flags import MASTER, directories
 from runbook.site import HostParameters, Site
 
-VOTING = {"votes": REPLICA["votes"]}
-
 
 def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     """Check that a master of `site` leads, and that at least `needed` of those on `hosts` vote. Raises ServiceError."""
@@ -27,13 +26,17 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     if ensemble.leader is None:
         return CheckOutcome(False, "no master leads", ensemble.table().frame, "repair the masters first (chapter 2)")
     online = hosts.only(*(name for name in ensemble.answering if ensemble.addresses[name] in ensemble.replicas))
-    outputs = directories(site, MASTER, "log_dir").run(online, lambda path: logs.milestones_probe(path, MASTER, VOTING))
+
+    def logs_its_vote(host: HostFacts) -> bool:
+        return bool(logs.logged_lines(host, directories(site, MASTER, "log_dir"), MASTER, [REPLICA["votes"]]))
+
+    votes = online.examine(logs_its_vote)
     with masters_of(site) as masters:
         voting = [
             master.name
             for master in masters.masters
-            if master.name in outputs
-            if outputs[master.name].stdout or master.metrics().get("registrar/log/recovered")
+            if master.name in votes
+            if votes[master.name] is True or master.metrics().get("registrar/log/recovered")
         ]
     text = f"{len(voting)} of {len(hosts)} log replicas vote ({', '.join(voting) or 'none'}), {needed} needed"
     hint = (

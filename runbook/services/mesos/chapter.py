@@ -13,6 +13,10 @@ from IPython.display import display
 from runbook.chapter import Chapter, section
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, StepFailed
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import ProgramVersion
+from runbook.facts.units import NO_UNIT, Unit
 from runbook.findings import Findings
 from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -20,7 +24,6 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.fitting import Fit, RefusedSettings, fitting
@@ -83,16 +86,30 @@ class MesosChapter(Chapter):
     def _versions(self) -> Table:
         """Return the installed versions, and record them."""
         package, rows = self.site.mesos.package, []
-        script = _VERSIONS.format(package=quote(package), program=self.program)
-        for host, output in self.members.run(script).items():
-            values = facts(output.stdout)
-            problem = output.error.message if output.error else "not installed" if output.ok else "unknown"
-            version = values.get("program", "")
-            rows.append((host, values.get("package", problem), version, values.get("units", "")))
-            if version:
+        for host, row in self.members.examine(self._installed).items():
+            installed, version, units = (f"unknown: {row}", "", "") if isinstance(row, Unknown) else row
+            rows.append((host, installed, version, units))
+            if version and not version.startswith("unknown"):
                 self.versions(host, {self.program: version.removeprefix("mesos ")})
         columns = ["host", f"package {package}", f"{self.program} --version", "started at boot"]
         return Table(pd.DataFrame(rows, columns=columns), "installed", states=(columns[1],))
+
+    def _installed(self, host: HostFacts) -> tuple[str, str, str]:
+        """Return the versions of the package and of the program, and the units that start at boot."""
+        installed, program = InstalledPackage(self.site.mesos.package), ProgramVersion(self.program)
+        host.load([installed, program, *map(Unit, steps.ROLES)])
+        package, version = host.value(installed), host[program]
+        if package is None:
+            return "not installed", "", ""
+        units = []
+        for unit in steps.ROLES:
+            if isinstance(host[Unit(unit)], Unknown):
+                units.append(f"{unit} (unknown)")
+            elif (host.value(Unit(unit)) or NO_UNIT).enablement.startswith("enabled"):
+                units.append(unit)
+        if isinstance(version, Unknown):
+            return package.version, f"unknown: {version}", " ".join(units)
+        return package.version, host.value(program) or "", " ".join(units)
 
     def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
         """Return the known failures in the program's logs.
@@ -103,18 +120,6 @@ class MesosChapter(Chapter):
         if isinstance(error.result, ApplyResult):
             hosts = hosts.only(*error.result.failed_hosts(f"service {self.program}"))
         return logs.explain(hosts, self.log_name, KNOWN, unit=self.program)
-
-
-_VERSIONS = """\
-v=$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' {package} 2>/dev/null) || exit 0
-echo "package=$v"
-echo "program=$({program} --version 2>/dev/null | head -n 1)"
-units=
-for u in mesos-master mesos-slave; do
-  case $(systemctl is-enabled $u 2>/dev/null) in (enabled*) units="$units $u";; esac
-done
-echo "units=${{units# }}"
-"""
 
 
 class MesosMasters(MesosChapter):

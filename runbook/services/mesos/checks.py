@@ -20,19 +20,21 @@ import humanize
 import pandas as pd
 
 from runbook.errors import EndpointUnreachable, RunbookError, ServiceError, TunnelFailed
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.files import PathStatus
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, presence_of
-from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
 from runbook.services.common.daemon.addresses import ip_of, ips_of
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster, State
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
-from runbook.services.mesos.flags import MASTER, directories, flag_differences, flag_source, master_flags
+from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Role, Site
 from runbook.views.tables import Table
@@ -56,10 +58,23 @@ def masters_of(site: Site) -> Masters:
     return Masters(MesosMaster.of(site, host) for host in site.having("mesos_master"))
 
 
-def master_probe(site: Site, work_dir: str = "") -> str:
-    """Return the sh text that prints the flags of a master, and whether it has a log in `work_dir`."""
-    log = quote(f"{work_dir or site.mesos.master.work_dir}/replicated_log")
-    return f"{flag_source(MASTER).probe}[ ! -d {log} ] || echo log=yes\n"
+def replicated_log(work_dir: str) -> str:
+    """Return the directory with the log replica of a master."""
+    return f"{work_dir}/replicated_log"
+
+
+def has_replica(host: HostFacts, work_dir: str) -> bool:
+    """Return whether a master has run in a work_dir. Raises FactUnknown."""
+    log = host.value(PathStatus(replicated_log(work_dir)))
+    return log is not None and log.kind == "directory"
+
+
+def _process_and_replica(site: Site, host: HostFacts) -> tuple[bool, bool]:
+    """Return whether a host runs a master, and whether it has a log replica. Raises StepFailed."""
+    directory = directories(site, MASTER, "work_dir")
+    flags = Flags.read(directory.source, host)
+    (work_dir,) = directory.of(flags)
+    return flags.launch.process is not None, has_replica(host, work_dir)
 
 
 def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
@@ -69,11 +84,12 @@ def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
     A host whose log cannot be read is returned too. One without a log, or without such a line in it, is not: these
     lines are from the start of the master, and the log may have been replaced since.
     """
-    probe = partial(logs.milestones_probe, program=MASTER, milestones=REPLICA)
-    outputs = directories(site, MASTER, "log_dir").run(hosts, probe, 20.0)
-    last = {host: output.stdout.rstrip().rpartition("\n")[2] for host, output in outputs.items()}
-    unread = {host for host, output in outputs.items() if not output.ok and output.status != logs.NO_LOG}
-    return frozenset(unread | {host for host, line in last.items() if REPLICA["copies"].search(line)})
+
+    def is_copying(host: HostFacts) -> bool:
+        lines = logs.logged_lines(host, directories(site, MASTER, "log_dir"), MASTER, REPLICA.values())
+        return bool(lines and REPLICA["copies"].search(lines[-1]))
+
+    return frozenset(host for host, copies in hosts.examine(is_copying).items() if copies is not False)
 
 
 def is_one_step(before: int, after: int) -> bool:
@@ -128,12 +144,11 @@ class MasterEnsemble:
         if hosts is None:
             return ensemble
         silent = hosts.only(*(ensemble.views.keys() - ensemble.answering.keys()))
-        outputs = directories(site, MASTER, "work_dir").run_probe(silent, partial(master_probe, site), 20.0)
-        shown = {host: facts(output.stdout) for host, output in outputs.items() if output.ok}
-        processes = {host: "launch_pid" in state for host, state in shown.items()}
-        return replace(
-            ensemble, processes=processes, with_log=frozenset(host for host in shown if "log" in shown[host])
-        )
+        answers = silent.examine(partial(_process_and_replica, site))
+        known = {host: answer for host, answer in answers.items() if not isinstance(answer, Unknown)}
+        processes = {host: runs for host, (runs, _) in known.items()}
+        with_log = frozenset(host for host, (_, has_log) in known.items() if has_log)
+        return replace(ensemble, processes=processes, with_log=with_log)
 
     @cached_property
     def answering(self) -> dict[str, MasterView]:

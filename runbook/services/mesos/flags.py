@@ -6,15 +6,14 @@ Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; `flags` of master
 
 from __future__ import annotations
 
-import base64
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.errors import UnexpectedAnswer
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, FileTree
 from runbook.hashing import sha256
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import mask_arguments
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.directories import DaemonDirectories
@@ -243,19 +242,18 @@ class ListFlag(Step):
         parts = (part.partition(":") for part in (self.value or "").split(";") if part.strip())
         return {name.strip(): content.strip() for name, _, content in parts}
 
-    def probe(self) -> str:
-        path = quote(self.path)
-        return (
-            f"if [ -d {path} ]; then\n  echo form=directory\n  for f in {path}/*; do\n"
-            '    if [ -f "$f" ] && [ -s "$f" ]; then echo "entry=${f##*/} $(base64 -w 0 < "$f")"; fi\n'
-            f"  done\nelse\n  echo form=file\n{self._file.probe()}fi\n"
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (FileText(self.path), *self._file.needed_facts)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if facts(state)["form"] == "file":
+        host = host_of(state)
+        present = host.value(FileText(self.path))
+        if present is None or present.kind != "directory":
             return self._file.plan(state, pending)
-        lines = (line.split(" ", 1) for line in values(state, "entry"))
-        current = {name: base64.b64decode(content) for name, content in lines}
+        entries = [file for file in host.need(FileTree(self.path)) if file.path == f"{self.path}/{file.name}"]
+        files = [file for file in entries if file.kind == "file" and file.size and not file.name.startswith(".")]
+        current = {file.name: file.data for file in files}
         diff, actions, desired = "", [], self._entries
         for name in sorted(current.keys() | desired.keys()):
             before = current[name].decode("utf-8", "replace").strip() if name in current else None

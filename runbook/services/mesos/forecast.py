@@ -14,6 +14,7 @@ its log.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -21,24 +22,29 @@ from functools import partial
 import pandas as pd
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import RunbookError, StepFailed
-from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.ssh.shell import Facts, decoded, facts, quote
+from runbook.errors import RunbookError
+from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of
+from runbook.facts.logs import Journal
+from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
+from runbook.facts.units import NO_UNIT, Unit, UnitState
+from runbook.remote.engine.step import Step, state_on
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, seen_from
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.start_script import UNKNOWN
-from runbook.services.common.logs import as_extended
+from runbook.services.common.logs import logged_lines, output_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.configuration import daemon, slave_settings
 from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories, flag_source, same_value
-from runbook.services.mesos.reset import PROBE_EXECUTORS, describe_loss, running_executors
+from runbook.services.mesos.reset import describe_loss, latest_path, registered_id
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
+from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload
 from runbook.services.versions.order import awaiting_mesos
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
@@ -54,6 +60,9 @@ _REGISTERED = ("hostname", "port", "resources", "attributes", "default_role")
 
 ENDED_TASKS = state_path("slave-restart")
 """The file on a host that lists the tasks which a restart of its slave ended, until a restart keeps all its tasks."""
+
+_DOCKER = ProgramPath("docker")
+_HOST_FACTS = (_DOCKER, BOOT_ID, OWN_CGROUPS, PathStatus(ENDED_TASKS))
 
 
 @dataclass(frozen=True)
@@ -152,7 +161,7 @@ def table(forecasts: Iterable[Forecast]) -> Table:
             "known from": forecast.known_from,
             "differences": "\n".join(map(str, forecast.differences)),
             "tasks": "unknown" if forecast.tasks is None else len(forecast.tasks),
-            "Docker": "yes" if forecast.docker else "not installed",
+            "Docker": "yes" if forecast.docker else "unknown" if forecast.problem else "not installed",
         }
         for forecast in forecasts
     ]
@@ -171,10 +180,18 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     leader = Registrations.ask(site).state
     live = {} if leader is None else live_tasks(leader)
     tasks = _described(live)
-    outputs = directories(site, SLAVE, "work_dir", "log_dir").run_probe(hosts, partial(probe_of, site))
-    running = [host for host in hosts if _runs(facts(outputs[host.name].stdout))]
-    states = slave_states(site, running)
-    made = (forecast_host(site, host, outputs[host.name], states.get(host.name), tasks) for host in hosts)
+    members = {host.name: host for host in hosts}
+
+    def foresee(facts: HostFacts) -> Forecast:
+        host = members[facts.name]
+        facts.load([*_service(site, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
+        state = _slave_state(site, host) if _runs(site, facts) else None
+        return forecast_host(site, host, facts, state, tasks)
+
+    made = [
+        Forecast(name, problem=str(forecast)) if isinstance(forecast, Unknown) else forecast
+        for name, forecast in hosts.examine(foresee).items()
+    ]
     upgraded = awaiting_mesos(hosts)
     return {
         item.host: replace(item, live=live.get(item.slave_id, ()), restarts=item.restarts or item.host in upgraded)
@@ -182,8 +199,20 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     }
 
 
-def _runs(current: Facts) -> bool:
-    return current.get("ActiveState") == "active" or "launch_pid" in current
+def _unit(facts: HostFacts) -> UnitState:
+    return facts.value(Unit(SLAVE)) or NO_UNIT
+
+
+def _runs(site: Site, facts: HostFacts) -> bool:
+    return _unit(facts).active == "active" or Flags.read(flag_source(SLAVE, site), facts).launch.process is not None
+
+
+def _slave_state(site: Site, host: HostParameters) -> State | None:
+    with MesosSlave.of(site, host) as slave:
+        try:
+            return slave.state()
+        except RunbookError:
+            return None
 
 
 def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State]:
@@ -191,15 +220,7 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
 
     The slaves are queried concurrently.
     """
-
-    def state(host: HostParameters) -> State | None:
-        with MesosSlave.of(site, host) as slave:
-            try:
-                return slave.state()
-            except RunbookError:
-                return None
-
-    states = run_concurrently(state, hosts, name="slave")
+    states = run_concurrently(partial(_slave_state, site), hosts, name="slave")
     return {host.name: answer for host, answer in zip(hosts, states, strict=True) if answer is not None}
 
 
@@ -216,91 +237,43 @@ def _service(site: Site, host: HostParameters) -> Step:
     return daemon(site, SLAVE, slave_settings(site, host, docker=True))
 
 
-def probe_of(site: Site, work_dir: str = "", log_dir: str = "") -> str:
-    """Return the sh text that prints what `forecast_host` reads. The directories default to the parameters."""
-    program = site.mesos.slave_program
-    directory = quote(f"/etc/{program}")
-    # the probe of the service does not depend on the host
-    service = _service(site, site.having("mesos_slave")[0]).probe()
-    settings = _PROBE.format(
-        directory=directory,
-        unit=SLAVE,
-        program=program,
-        work_dir=quote(work_dir or site.mesos.slave.work_dir),
-        machine=Machine.probe('"$w"'),
-        log=quote(f"{log_dir or site.mesos.master.log_dir}/{program}.INFO"),
-        destroyed=quote(as_extended(DESTROYED.pattern)),
-        ended=quote(ENDED_TASKS),
-    )
-    return service + PROBE_EXECUTORS + settings
-
-
-_PROBE = """\
-w={work_dir}
-echo "work_dir=$w"
-link=$w/meta/slaves/latest
-latest=$(readlink "$link" 2>/dev/null)
-echo "latest=${{latest##*/}}"
-echo "boot=$(cat /proc/sys/kernel/random/boot_id)"
-echo "booted=$(cat "$w/meta/boot_id" 2>/dev/null)"
-[ -z "$latest" ] || echo "registered_at=$(stat -c %.Y "$link")"
-touched=$(stat -c %.Y {directory} {directory}/* {directory}/*/* 2>/dev/null | sort -n | tail -n 1)
-echo "touched_at=${{touched:-0}}"
-for f in $(grep -lF /{unit}.service /proc/[0-9]*/cgroup 2>/dev/null); do
-  if grep -qsz '^MESOS_SLAVE_ID=' "${{f%/*}}/environ"; then echo executor_in_unit=yes; break; fi
-done
-command -v docker >/dev/null 2>&1 && echo docker=yes
-grep -qs '^0::' /proc/self/cgroup && echo unified_cgroup=yes
-grep -qsaE {destroyed} {log} && echo destroyed=yes
-[ ! -e {ended} ] || echo destroyed=yes
-printf 'machine='; ( {machine} ) | tr '\\n' ' '; echo
-systemctl is-active -q {unit} || {{
-  printf 'refusal='
-  journalctl -q -o cat --no-pager -n 2000 _SYSTEMD_UNIT={unit}.service + SYSLOG_IDENTIFIER={program} 2>/dev/null |
-    sed -n '/Incompatible [a-z]* info detected/,$p' | tail -n 400 | base64 -w 0; echo
-}}
-exit 0
-"""
-
-
 def forecast_host(
     site: Site,
     host: HostParameters,
-    output: Output,
+    facts: HostFacts,
     state: State | None,
     tasks: Mapping[str, tuple[str, ...]] | None,
 ) -> Forecast:
     """Return the forecast for the slave of one host.
 
-    `output`: the output of `probe_of` on the host. `state`: the state that the slave reports; None if it does not
+    `facts`: a reading of the host. `state`: the state that the slave reports; None if it does not
     answer. `tasks`: the tasks on each slave, by slave id (`running_tasks`); None if no master leads.
     """
-    if not output.ok:
-        return Forecast(host.name, problem=output.failure())
-    flags = Flags.read(flag_source(SLAVE, site), output.stdout)
+    flags = None
     try:
-        return _forecast(site, host, output, state, tasks, flags)
-    except StepFailed as error:
-        return Forecast(host.name, docker="docker" in facts(output.stdout), problem=error.message, flags=flags)
+        flags = Flags.read(flag_source(SLAVE, site), facts)
+        return _forecast(site, host, facts, state, tasks, flags)
+    except RunbookError as error:
+        return Forecast(host.name, docker=isinstance(facts[_DOCKER], Found), problem=error.message, flags=flags)
 
 
 def _forecast(
     site: Site,
     host: HostParameters,
-    output: Output,
+    facts: HostFacts,
     state: State | None,
     tasks: Mapping[str, tuple[str, ...]] | None,
     read: Flags,
 ) -> Forecast:
-    current = facts(output.stdout)
-    docker, work_dir = "docker" in current, current["work_dir"]
-    if directories(site, SLAVE, "work_dir").of(read) != (work_dir,):
-        raise StepFailed(f"{SLAVE} does not use {work_dir}, where its registration was looked for")
-    slave_id = current["latest"]
-    if current["booted"] != current["boot"] and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:
+    work_dir, log_dir = directories(site, SLAVE, "work_dir", "log_dir").of(read)
+    boot_file = f"{work_dir}/meta/boot_id"
+    facts.load([LinkStatus(latest_path(work_dir)), FileText(boot_file)])
+    docker, workload = facts.value(_DOCKER) is not None, MesosWorkload.read(facts)
+    slave_id = latest = registered_id(facts, work_dir)
+    has_booted = (text_of(facts, boot_file) or "").strip() != facts.need(BOOT_ID).text.strip()
+    if has_booted and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:
         slave_id = ""  # after a reboot it registers under a new id in any case
-    machine = Machine.parse(current["machine"])
-    stored, known_from = _registration(current, read, machine, slave_id, state) if slave_id else (None, "")
+    stored, known_from = _registration(site, facts, read, work_dir, state) if slave_id else (None, "")
     read = seen_from(host, read, stored.hostname if stored else None)
     files = {name: flag.value for name, flag in read.upcoming.items()}
     settings = fitted(slave_settings(site, host, docker=docker), read)
@@ -309,15 +282,16 @@ def _forecast(
     desired = desired_flags(settings, read.source)
     flags = {name: text for name, text in {**files, **desired}.items() if text is not None}
     is_written = any(files.get(name) != text for name, text in desired.items())
-    restarts = current.get("LoadState") != "loaded" and not read.elsewhere
+    restarts = _unit(facts).load != "loaded" and not read.elsewhere
     if not restarts and not is_refused:
-        change = _service(site, host).plan(output.stdout)
+        service = _service(site, host)
+        change = service.plan(state_on(facts, service))
         restarts = is_written or (change is not None and not change.kept)
     if not slave_id:
         # A slave whose work_dir was cleared still runs under its id, and loses its tasks when it restarts.
-        running_as = state.get("id") if state is not None and not current["latest"] else None
+        running_as = state.get("id") if state is not None and not latest else None
         lost = (tasks or {}).get(running_as) if running_as else ()
-        executors = running_executors(output.stdout)
+        executors = workload.running()
         if executors and not lost:  # the slave is stopped or does not answer, but its executors outlive it
             lost = None
         return Forecast(
@@ -326,7 +300,9 @@ def _forecast(
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
     if _is_computed(flags):
         stored, known_from = None, ""
-    differences = incompatibilities(stored, SlaveInfo.desired(flags, machine)) if stored is not None else []
+    differences = []
+    if stored is not None:
+        differences = incompatibilities(stored, SlaveInfo.desired(flags, Machine.read(facts, work_dir)))
     next_work_dir = flags.get("work_dir", DEFAULT_WORK_DIR)
     if not same_value("work_dir", work_dir, next_work_dir):
         # in another work_dir a slave finds no registration and registers under a new id: its tasks are lost too
@@ -340,12 +316,22 @@ def _forecast(
         work_dir,
         docker,
         lost,
-        unified_cgroup="unified_cgroup" in current and _misreads_cgroups(site),
-        has_destroyed="destroyed" in current,
-        executors=running_executors(output.stdout, slave_id),
+        unified_cgroup=_misreads_cgroups(site) and _has_unified_cgroup(facts),
+        has_destroyed=_has_destroyed(site, facts, log_dir),
+        executors=workload.running(slave_id),
         flags=read,
-        unit_ends_tasks="executor_in_unit" in current and _kills_cgroup(read),
+        unit_ends_tasks=workload.has_executor_in(SLAVE) and _kills_cgroup(read),
     )
+
+
+def _has_unified_cgroup(facts: HostFacts) -> bool:
+    return re.search("(?m)^0::", facts.need(OWN_CGROUPS).text) is not None
+
+
+def _has_destroyed(site: Site, facts: HostFacts, log_dir: str) -> bool:
+    if facts.value(PathStatus(ENDED_TASKS)) is not None:
+        return True
+    return bool(logged_lines(facts, log_dir, site.mesos.slave_program, [DESTROYED]))
 
 
 def _is_computed(flags: Mapping[str, str]) -> bool:
@@ -365,17 +351,24 @@ def _misreads_cgroups(site: Site) -> bool:
 
 
 def _registration(
-    current: Facts, flags: Flags, machine: Machine, slave_id: str, state: State | None
+    site: Site, facts: HostFacts, flags: Flags, work_dir: str, state: State | None
 ) -> tuple[SlaveInfo | None, str]:
     """Return the settings with which a slave registered, and their source; `(None, "")` if they are unknown."""
+    slave_id = registered_id(facts, work_dir)
     if state is not None and state.get("id") == slave_id:
         return SlaveInfo.of_state(state), "the slave"
-    refusal = SlaveInfo.of_log(decoded(current.get("refusal", "")))
-    if refusal is not None and refusal[0].id == slave_id:
-        return refusal[0], "its refusal to start"
+    if _unit(facts).active != "active":
+        log = facts.need(Journal(("-n", "2000", *output_of(SLAVE, site.mesos.slave_program)), 2000))
+        refusal = SlaveInfo.of_log("\n".join(log.lines))
+        if refusal is not None and refusal[0].id == slave_id:
+            return refusal[0], "its refusal to start"
     places = {flag.source.rpartition(" in ")[2] for flag in flags.upcoming.values() if flag.name in _REGISTERED}
-    changes = (float(current["touched_at"]), *(flags.launch.changed.get(place, 0.0) for place in places))
+    directory = flags.source.directory
+    settings = (*facts.existing([PathStatus(directory)]), *(facts.value(FileTree(directory)) or ()))
+    changes = [file.modified for file in settings] + [flags.launch.changed.get(place, 0.0) for place in places]
+    registered = facts.need(LinkStatus(latest_path(work_dir))).modified
     files = {name: flag.value for name, flag in flags.upcoming.items()}
-    if max(changes) < float(current["registered_at"]) and not _is_computed(files):
+    if max(changes, default=0.0) < registered and not _is_computed(files):
+        machine = Machine.read(facts, work_dir)
         return replace(SlaveInfo.desired(files, machine), id=slave_id), "its files, older than its registration"
     return None, ""

@@ -13,23 +13,21 @@ Sources: Mesosphere's mesos-deb-packaging; `support/packaging` of Mesos 1.11.0.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import text_of
+from runbook.facts.packages import InstalledPackage, PackageFiles
+from runbook.remote.engine.step import Change, host_of
 from runbook.services.mesos.flags import SLAVE
 from runbook.site.schema import MesosParameters
 from runbook.steps.units import ReportOnlyStep
 
-_PROBE = """\
-v=$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' {package} 2>/dev/null) || exit 0
-echo "version=$v"
-rpm -ql {package} | grep -E '/systemd/system/mesos-(slave|agent)[.]service$' | while IFS= read -r f; do
-  echo "unit=${{f##*/}} $(sed -n 's/^ExecStart=.*mesos-init-wrapper  *//p' "$f" 2>/dev/null)"
-done
-"""
+_UNIT = re.compile(r".*/systemd/system/(mesos-(?:slave|agent)[.]service)")
 _PACKAGINGS = {"slave": "mesosphere", "agent": "apache"}
 """The packaging, by the argument with which its unit calls the start script."""
 
@@ -44,24 +42,34 @@ class SlavePackaging(ReportOnlyStep):
     def label(self) -> str:
         return f"packaging of {self.mesos.package}"
 
-    def probe(self) -> str:
-        return _PROBE.format(package=quote(self.mesos.package))
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (InstalledPackage(self.mesos.package),)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        version = facts(state).get("version", "")
+        host = host_of(state)
+        installed = host.value(InstalledPackage(self.mesos.package))
+        version = installed.version if installed else ""
         if self.mesos.version not in (version, version.partition("-")[0]):  # the step of the package reports that
             return None
-        units = {name: argument for name, _, argument in (line.partition(" ") for line in values(state, "unit"))}
+        paths = host.value(PackageFiles(self.mesos.package)) or ()
+        units = {match[1]: path for path in paths if (match := _UNIT.fullmatch(path))}
         package = f"{self.mesos.package} {version}"
         if units and f"{SLAVE}.service" not in units:
             raise StepFailed(
                 f"{package} has the unit mesos-agent instead of {SLAVE}, as Clusterd does, which is not supported",
                 "install an RPM of Mesosphere or of Apache, and name it in mesos.package and mesos.version",
             )
-        argument = units.get(f"{SLAVE}.service", "")
+        argument = _argument(host, units[f"{SLAVE}.service"]) if units else ""
         if argument in _PACKAGINGS and f"mesos-{argument}" != self.mesos.slave_program:
             raise StepFailed(
                 f"the slave of {package} reads /etc/mesos-{argument}, and would ignore /etc/{self.mesos.slave_program}",
                 f"set mesos.packaging to {_PACKAGINGS[argument]}",
             )
         return None
+
+
+def _argument(host: HostFacts, unit_file: str) -> str:
+    """Return the argument with which a unit calls the start script; empty if it does not."""
+    match = re.search(r"(?m)^ExecStart=.*mesos-init-wrapper +(.*)$", text_of(host, unit_file) or "")
+    return match[1] if match else ""

@@ -19,6 +19,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
+from runbook.facts import HostFacts
+from runbook.facts.disks import Disk
+from runbook.facts.system import Capacity
 from runbook.services.mesos.resources import (
     Resources,
     Value,
@@ -49,25 +52,12 @@ class Machine:
     memory: int
     disk: int
 
-    @staticmethod
-    def probe(work_dir: str) -> str:
-        """Return the sh text that prints what `parse` reads. `work_dir` must already be quoted for the shell.
-
-        If the work_dir does not exist, its nearest existing parent is used: it is on the same file system.
-        """
-        return (
-            f"d={work_dir}\n"
-            'while [ ! -d "$d" ]; do d=$(dirname "$d"); done\n'
-            "getconf _NPROCESSORS_ONLN\n"
-            "awk '/^MemTotal:/ {print $2}' /proc/meminfo\n"
-            "stat -f -c '%b %S' \"$d\"\n"
-        )
-
     @classmethod
-    def parse(cls, output: str) -> Machine:
-        """Parse the output of `probe`. Raises ValueError for anything else."""
-        cpus, kilobytes, blocks, block_size = map(int, output.split())
-        return cls(cpus, kilobytes * 1024, blocks * block_size)
+    def read(cls, host: HostFacts, work_dir: str) -> Machine:
+        """Return what a slave with this work_dir, which need not exist yet, detects. Raises FactUnknown."""
+        host.load([Capacity(), Disk(work_dir)])
+        capacity = host.need(Capacity())
+        return cls(capacity.processors, capacity.memory, host.need(Disk(work_dir)).size)
 
     def resources(self) -> dict[str, Value]:
         """Return the resources that Mesos offers by default.

@@ -10,6 +10,7 @@ import pandas as pd
 
 from runbook._released import released_names
 from runbook.errors import StepFailed
+from runbook.facts import Unknown
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
@@ -124,11 +125,14 @@ class RollingSlaves:
         if not outcome.holds or not before.live:
             return outcome
         program = self.site.mesos.slave_program
-        probe = partial(logs.milestones_probe, program=program, milestones={"destroyed": DESTROYED})
-        output = directories(self.site, SLAVE, "log_dir").run(self.hosts.only(host.name), probe)[host.name]
-        if not output.ok:
-            return CheckOutcome(False, f"could not read {program}.INFO: {output.failure()}")
-        destroyed = DESTROYED.findall(output.stdout)
+        log_dir = directories(self.site, SLAVE, "log_dir")
+        read = partial(logs.logged_lines, directory=log_dir, program=program, patterns=[DESTROYED])
+        lines = self.hosts.only(host.name).examine(read)[host.name]
+        if isinstance(lines, Unknown):
+            return CheckOutcome(False, f"could not read {program}.INFO: {lines}")
+        if lines is None:
+            return CheckOutcome(False, f"could not read {program}.INFO: no {program}.INFO yet")
+        destroyed = DESTROYED.findall("\n".join(lines))
         registrations = Registrations.ask(self.site)
         if registrations.state is None or host.name not in registrations.entries:
             return registrations.registered([host.name])

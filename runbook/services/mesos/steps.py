@@ -16,14 +16,16 @@ Mesos' documentation (changing the master quorum); systemd.unit(5) (drop-ins, co
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change, Step
+from runbook.facts.files import text_of
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.addresses import connection_file, ip_of
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from runbook.services.common.daemon.fitting import DependsOnFlags
@@ -32,7 +34,8 @@ from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.common.daemon.protection import AsksForCredentials
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.mesos.checks import is_one_step
+from runbook.services.mesos.checks import has_replica, is_one_step
+from runbook.services.mesos.checks import replicated_log as replicated_log
 from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
 from runbook.services.mesos.configuration import slave_settings as slave_settings
 from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, flag_source, same_value
@@ -134,11 +137,6 @@ def without_master(host: HostParameters, site: Site | None = None) -> tuple[Step
 # 2.2.3 to 2.2.5: a master
 
 
-def replicated_log(work_dir: str) -> str:
-    """Return the directory with the log replica of a master."""
-    return f"{work_dir}/replicated_log"
-
-
 def quorum(site: Site) -> Step:
     """Return the step for /etc/mesos-master/quorum: more than half of the masters (2.2.3)."""
     return Quorum(QUORUM_FILE, f"{site.quorum}\n", work_dir=site.mesos.master.work_dir)
@@ -188,17 +186,11 @@ class Quorum(File, DependsOnFlags):
         work_dir = flags.value("work_dir") or self.work_dir
         return replace(self, work_dir=work_dir, in_force=quorum if quorum.isdecimal() else "")
 
-    def probe(self) -> str:
-        log = quote(replicated_log(self.work_dir))
-        return (
-            f"{super().probe()}if [ -d {log} ]; then echo ran=yes; else echo ran=no; fi\n"
-            f'echo "written=$(head -c 20 {quote(self.path)} 2>/dev/null | tr -cd 0-9)"\n'
-        )
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, current = super().plan(state, pending), facts(state)
-        desired, before = int(self._bytes), self.in_force or current["written"]
-        if current["ran"] == "no" or not before or int(before) == desired:
+        change, host = super().plan(state, pending), host_of(state)
+        written = re.sub("[^0-9]", "", (text_of(host, self.path) or "")[:20])
+        desired, before = int(self._bytes), self.in_force or written
+        if not before or int(before) == desired or not has_replica(host, self.work_dir):
             return change
         consequence = quorum_consequence(int(before), desired)
         return change and replace(change, gate=QUORUM, consequence=consequence)
@@ -211,7 +203,7 @@ class MasterService(ConfiguredDaemon):
     quorum: int = field(kw_only=True)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags, step = Flags.read(self.flags, state), self
+        flags, step = Flags.read(self.flags, host_of(state)), self
         running = (flags.value("quorum") or "") if flags.launch.process else ""
         # The guard refuses any other change of the quorum.
         if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
@@ -247,19 +239,13 @@ class WorkDir(File, DependsOnFlags):
     def given(self, flags: Flags) -> Step:
         return replace(self, in_force=flags.value("work_dir") or "")
 
-    def probe(self) -> str:
-        current = quote(self.in_force) if self.in_force else f"$(head -n 1 {quote(self.path)} 2>/dev/null)"
-        desired = quote(replicated_log(self._bytes.decode().strip()))
-        return (
-            f'{super().probe()}has={current}\necho "has=$has"\n'
-            f'if [ -n "$has" ] && [ -d "$has/replicated_log" ] && ! [ -d {desired} ]; then echo moves=yes; '
-            "else echo moves=no; fi\n"
-        )
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, current = super().plan(state, pending), facts(state)
-        if change is not None and change.content is not None and current["moves"] == "yes":
-            before, desired = current["has"], self._bytes.decode().strip()
+        change, host = super().plan(state, pending), host_of(state)
+        if change is None or change.content is None:
+            return change
+        before = self.in_force or (text_of(host, self.path) or "").partition("\n")[0]
+        desired = self._bytes.decode().strip()
+        if before.startswith("/") and has_replica(host, before) and not has_replica(host, desired):
             raise _replica_left_behind(f"{self.path} is {before}, expected {desired}", before, desired)
         return change
 

@@ -16,11 +16,11 @@ import operator
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar
 
-from runbook.remote.engine.step import Change, check_path
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import decoded, quote
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, matching_files, text_of
+from runbook.remote.engine.step import Change, check_path, host_of
 from runbook.steps.units import ReportOnlyStep
 
 MAIN = "/etc/rsyslog.conf"
@@ -250,15 +250,6 @@ class RuleOrder(ReportOnlyStep):
     config: str
     programs: tuple[str, ...]
 
-    PROBE: ClassVar = """\
-show() {{ if [ -f "$1" ]; then echo "file=$1 $(base64 -w 0 < "$1")"; fi; }}
-show {main}
-sed -n -e 's/^[[:space:]]*\\$IncludeConfig[[:space:]]\\{{1,\\}}//p' \\
-  -e 's/^[[:space:]]*include(.*file="\\([^"]*\\)".*/\\1/p' {main} 2>/dev/null | while read -r pattern; do
-  for f in $pattern; do if [ -d "$f" ]; then for g in "$f"/*; do show "$g"; done; else show "$f"; fi; done
-done
-"""
-
     def __post_init__(self) -> None:
         check_path(self.config)
 
@@ -270,17 +261,16 @@ done
     def label(self) -> str:
         return f"rules before {self.config}"
 
-    def probe(self) -> str:
-        return self.PROBE.format(main=quote(MAIN))
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (FileText(MAIN),)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        files: dict[str, str] = {}
-        for line in values(state, "file"):
-            path, _, content = line.rpartition(" ")
-            files[path] = decoded(content)
-        if MAIN not in files:
+        host = host_of(state)
+        main = text_of(host, MAIN)
+        if main is None:
             return None  # rsyslog is not installed, which the step for its service reports
-        earlier = self._earlier_rules(files)
+        earlier = self._earlier_rules(host, main)
         if earlier is None:
             summary = f"{MAIN} does not include {self.config}, so rsyslog does not apply its rules"
             diff = f"-{MAIN}: $IncludeConfig {self.config}\n"
@@ -295,10 +285,10 @@ done
         diff = "".join(f"+{rule}: {line}\n" for rule in programs for line in rule.text.splitlines())
         return Change(f"{summary} before {self.config}: the runbook leaves it as is", diff, kept=True)
 
-    def _earlier_rules(self, files: dict[str, str]) -> list[Statement] | None:
+    def _earlier_rules(self, host: HostFacts, main: str) -> list[Statement] | None:
         """Return the statements that rsyslog reads before the file `config`; None if that file is not included."""
         earlier: list[Statement] = []
-        for statement in statements(MAIN, files[MAIN]):
+        for statement in statements(MAIN, main):
             include = _INCLUDE.match(statement.text)
             if include is None:
                 earlier.append(statement)
@@ -306,9 +296,9 @@ done
             pattern = include[1] or include[2]
             pattern = f"{pattern}*" if pattern.endswith("/") else pattern
             includes_ours = fnmatch.fnmatchcase(self.config, pattern)
-            for path in sorted(path for path in files if path != MAIN and fnmatch.fnmatchcase(path, pattern)):
-                if not includes_ours or path < self.config:
-                    earlier += statements(path, files[path])
+            paths = [file.path for file in matching_files(host, pattern) if file.kind == "file" and file.path != MAIN]
+            for file in host.existing(FileText(path) for path in paths if not includes_ours or path < self.config):
+                earlier += statements(file.path, file.text)
             if includes_ours:
                 return earlier
         return None

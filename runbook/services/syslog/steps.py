@@ -20,6 +20,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import values
 from runbook.remote.ssh.shell import quote
+from runbook.services.common.logs import DELIVERY_CHECK
 from runbook.services.syslog.order import RuleOrder
 from runbook.site import ROLES as ALL_ROLES
 from runbook.site import HostParameters, Site
@@ -136,7 +137,7 @@ def daemons(site: Site, host: HostParameters) -> list[str]:
 
 def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
     """Check that a test line logged under each daemon's tag reaches its log file. The line is not removed."""
-    text = f"runbook: delivery check {secrets.token_hex(8)}"
+    text = f"{DELIVERY_CHECK} {secrets.token_hex(8)}"
 
     def deliver(host: HostParameters) -> Output:
         programs = " ".join(map(quote, daemons(site, host)))
