@@ -15,6 +15,9 @@ UNIT_FILE = f"/etc/systemd/system/{UNIT}"
 OWN_UNIT = "# Written by the runbook for zookeeper.start_at_boot."
 """The first line of the runbook's unit, which tells it from an administrator's unit of the same name."""
 
+START_COMMAND = r'[^#]*(zkServer\.sh|zookeeper-server("|\s))'
+"""Matches the start of a line that runs ZooKeeper, in Python and for GNU grep."""
+
 CONFIG_OF = r"""
 config_of() {
   _config=$(tr '\0' '\n' 2>/dev/null < "/proc/$1/cmdline" | tail -n 1)
