@@ -35,6 +35,7 @@ from runbook.facts.processes import (
 )
 from runbook.facts.system import Clock, HostClock, ReaderId, SystemName, Uname
 from runbook.facts.units import ManagerEnvironment, SystemdVersion, Unit, UnitState
+from runbook.facts.users import DeniedPaths, UserName
 from runbook.remote.engine.step import Change, ProbedState, Step
 
 CLOCK = HostClock(now=1_000_000.0, uptime=1_000.0)
@@ -174,6 +175,10 @@ class ModelHost:
                 return SystemName(self.name)
             case ReaderId():
                 return 0
+            case UserName(user):
+                return user
+            case DeniedPaths():
+                return ()
         raise NotImplementedError(f"the model of {self.name} has no answer to {fact}")
 
     def _file(self, path: str) -> HostFile | None:

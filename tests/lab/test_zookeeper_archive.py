@@ -18,7 +18,7 @@ from chapters import Open, changed
 
 from rehearsal import Lab
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
-from runbook.operations.cluster_check.zookeeper import QUESTION, after_reboot
+from runbook.operations.cluster_check.zookeeper import after_reboot, starts_at_boot
 from runbook.remote.hosts import Hosts
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble, commits
@@ -115,7 +115,7 @@ def epoch(file: Path) -> int:
 def down_after_reboot(file: Path) -> list[str]:
     site = Site.load(file)
     with Hosts.of(site) as hosts:
-        return [finding.subject for finding in after_reboot(site, hosts.run(QUESTION))]
+        return [finding.subject for finding in after_reboot(site, hosts.examine(starts_at_boot))]
 
 
 def test_the_archive_becomes_an_ensemble_of_its_user(open_chapter: Open, variant: Variant, lab: Lab, ask: Ask) -> None:

@@ -86,7 +86,7 @@ class ClusterCheck(Chapter):
         """Ask all systems at once, store the numbers of the hosts, and evaluate all answers."""
         now = time.time()
         asked: list[Callable[[], Any]] = [
-            lambda: self.hosts().run(zookeeper.QUESTION + hosts.question(self.site), deadline=90.0),
+            lambda: self.hosts().run(hosts.question(self.site), deadline=90.0),
             lambda: EnsembleNumbers.ask(self.site),
             lambda: SchedulerNumbers.ask(self.site),
             lambda: Inventory.ask(self.hosts()),
@@ -97,7 +97,7 @@ class ClusterCheck(Chapter):
         self.store(baseline.NAME, lambda: hosts.measured(outputs, now))
         judged = [item for name, output in outputs.items() for item in hosts.judge(name, output, limits, earlier, now)]
         judged += zookeeper.judge(ensemble, limits)
-        judged += zookeeper.after_reboot(self.site, outputs)
+        judged += zookeeper.after_reboot(self.site, self.hosts().having("zookeeper").examine(zookeeper.starts_at_boot))
         judged += scheduling.judge(scheduler, limits, now)
         docker = {name: version for name, output in outputs.items() if (version := hosts.docker_version(output))}
         judged += scheduling.versions(ensemble.versions(), scheduler, docker, inventory.installed(Component.MARATHON))

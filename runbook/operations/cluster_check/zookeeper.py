@@ -14,21 +14,17 @@ from dataclasses import dataclass
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
+from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
-from runbook.remote.hosts import Output
-from runbook.remote.probes import values
 from runbook.services.marathon.checks import StoredState
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
-from runbook.services.zookeeper.process import BOOT_STARTERS
+from runbook.services.zookeeper.member import boot_starters
 from runbook.site import HostParameters, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import plural, size
 
 DIAGNOSE = "run the diagnosis of ZooKeeper (section 1.3)"
-
-QUESTION = f"{BOOT_STARTERS}boot_starters | sed 's/^/zookeeper_starter=/'\n"
-"""Prints what `after_reboot` evaluates."""
 
 
 @dataclass(frozen=True)
@@ -114,13 +110,25 @@ def judge(numbers: EnsembleNumbers, limits: Thresholds) -> Iterator[Finding | Ga
         yield Finding("", "the znodes of Marathon cannot be read", numbers.stored.message, hint, Severity.WARNING)
 
 
-def after_reboot(site: Site, outputs: Mapping[str, Output]) -> Iterator[Finding]:
-    """Yield a warning for each member that nothing starts at boot. `outputs` include that of QUESTION, by host."""
+def starts_at_boot(host: HostFacts) -> bool:
+    """Return whether something starts ZooKeeper when the host boots. Raises FactUnknown."""
+    return any(boot_starters(host))
+
+
+def after_reboot(site: Site, starts: Mapping[str, bool | Unknown]) -> Iterator[Finding]:
+    """Yield a warning for each member that nothing starts at boot. `starts`: `starts_at_boot` by host.
+
+    A host that does not answer is reported with the hosts, not here.
+    """
     hint = "run chapter 1" if site.zookeeper.start_at_boot else "set zookeeper.start_at_boot: true, and run chapter 1"
     for host in site.having("zookeeper"):
-        if (output := outputs[host.name]).ok and not values(output.stdout, "zookeeper_starter"):
+        answer = starts[host.name]
+        if answer is False:
             evidence = "no enabled unit or init script, rc.local or crontab starts it"
             yield Finding(host.name, "a reboot would leave ZooKeeper down", evidence, hint, Severity.WARNING)
+        elif isinstance(answer, Unknown) and isinstance(answer.error, FactUnknown):
+            cause = "could not determine whether ZooKeeper starts at boot"
+            yield Finding(host.name, cause, str(answer), answer.error.hint or hint, Severity.WARNING)
 
 
 def _clients(name: str, member: MemberNumbers, limits: Thresholds) -> Iterator[Finding | Gauge]:

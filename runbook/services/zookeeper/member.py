@@ -18,10 +18,11 @@ from functools import cached_property
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree, HostFile, Listing, PathStatus, RealPath, text_of
+from runbook.facts.names import resolved_names
 from runbook.facts.processes import CommandLines, Process, ProcessDetails
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.facts.users import reader_name
-from runbook.services.common.machines import MachineReport, resolved_names
+from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.process import OWN_UNIT, START_COMMAND, UNIT_FILE
 from runbook.site import Site
