@@ -6,9 +6,11 @@ import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import paramiko
 import pytest
 from fleet import Fleet, keep_state_at_home, running
 from local_host import PRESENT, LocalHost, write_program
+from loopback_only import guarded
 from sshserver import SshServer
 
 from runbook.records import record
@@ -66,6 +68,15 @@ def no_system_logs() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(anchors, "log", lambda site, names, anchor: {})
         yield
+
+
+@pytest.fixture(autouse=True)
+def no_ssh_to_foreign_addresses(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Fail a test that opens SSH to an IP address outside the loopback network, also if a thread hides the failure."""
+    refused: list[str] = []
+    monkeypatch.setattr(paramiko.SSHClient, "connect", guarded(paramiko.SSHClient.connect, refused))
+    yield
+    assert not refused, f"the test opened SSH to {', '.join(sorted(set(refused)))}"
 
 
 @pytest.fixture(autouse=True)
