@@ -1,14 +1,19 @@
-# What each step plans from a state, and in scripts/<name>.sh the script of the change.
+# What each step plans on a host, and in scripts/<name>.sh the script of the change.
 #
+# `host` describes a `ModelHost` (tests/model_host.py). It started at 999000, its processes at 999500, and now is 1000000.
+#   files: by path, fields of `HostFile`. units: by name, arguments of `ModelHost.unit`. processes: by id, those of
+#   `ModelHost.run`. packages: by name, the version. given: by the name of any other fact's class, its value, null if it is
+#   missing, or `{unknown: CAUSE}`.
+# `state` is what the step's probe prints, if it has one.
 # `change` is the plan: its summary and diff, and actions, gate, consequence and uploads if there are any. `nothing`: there
-# is no change. `fails` is a part of the error. `because` lists the facts that keep the step from changing anything: each of
-# them, in place of the same fact in `state`, leads to a change with this summary.
+# is no change. `fails` is a part of the error. `because` lists what keeps the step from changing anything: each entry is
+# merged into `host` (null removes) or replaces `state`, and leads to a change with this summary.
 
 # File
 
 file-create:
   step: {File: {path: /etc/mesos/zk, content: "zk://a:2181/mesos\n"}}
-  state: "kind=absent\n"
+  host: {}
   change:
     summary: create
     diff: |
@@ -19,16 +24,7 @@ file-create:
 
 file-replace:
   step: {File: {path: "/etc/it's here/a b", content: "new\n", mode: "0640", owner: zookeeper, group: hadoop}}
-  state: |
-    kind=file
-    mode=644
-    owner=root
-    group=root
-    uid=0
-    gid=0
-    size=10
-    sha256=4cf3dbe940d75d80768c0008da361741a3b522224504c3f652e254ecdfb30ee1
-    content=b2xkCm9sZGVyCg==
+  host: {files: {"/etc/it's here/a b": {content: "old\nolder\n"}}}
   change:
     summary: replace content
     diff: |
@@ -47,15 +43,7 @@ file-replace:
 
 file-mode-and-owner:
   step: {File: {path: /etc/mesos/zk, content: "zk://a:2181/mesos\n", mode: "0600", owner: "0", group: mesos}}
-  state: |
-    kind=file
-    mode=644
-    owner=root
-    group=root
-    uid=0
-    gid=0
-    size=18
-    sha256=c8c043ba34281c0b99017fdd73eeeb624ce2439b6e23bc995df68e675c904f40
+  host: {files: {/etc/mesos/zk: {content: "zk://a:2181/mesos\n"}}}
   change:
     summary: set mode, group
     diff: |
@@ -66,52 +54,30 @@ file-mode-and-owner:
 
 file-as-it-should-be:
   step: {File: {path: /etc/mesos/zk, content: "zk://a:2181/mesos\n"}}
-  state: |
-    kind=file
-    mode=644
-    owner=root
-    group=root
-    uid=0
-    gid=0
-    size=18
-    sha256=c8c043ba34281c0b99017fdd73eeeb624ce2439b6e23bc995df68e675c904f40
+  host: {files: {/etc/mesos/zk: {content: "zk://a:2181/mesos\n"}}}
   nothing: true
   because:
-    - {kind: absent, summary: create}
-    - {mode: "600", summary: set mode}
-    - {owner: nobody, uid: "65534", summary: set owner}
-    - {group: nogroup, gid: "65534", summary: set group}
-    - {sha256: "00", content: "", summary: replace content}
+    - {files: {/etc/mesos/zk: null}, summary: create}
+    - {files: {/etc/mesos/zk: {mode: 0600}}, summary: set mode}
+    - {files: {/etc/mesos/zk: {owner: nobody, uid: 65534}}, summary: set owner}
+    - {files: {/etc/mesos/zk: {group: nogroup, gid: 65534}}, summary: set group}
+    - {files: {/etc/mesos/zk: {content: ""}}, summary: replace content}
 
 file-secret:
   step: {File: {path: /etc/secret, content: "hunter22\n", mode: "0600", secret: true}}
-  state: |
-    kind=file
-    mode=600
-    owner=root
-    group=root
-    uid=0
-    gid=0
-    size=4
-    sha256=0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f
+  host: {files: {/etc/secret: {content: "old\n", mode: 0600}}}
   change: {summary: replace content, diff: "(secret content)\n"}
 
 file-secret-create:
   step: {File: {path: /etc/secret, content: "hunter22\n", mode: "0600", secret: true}}
-  state: "kind=absent\n"
+  host: {}
   change: {summary: create, diff: "(secret content)\n"}
 
 file-too-large-to-show:
   step: {File: {path: /etc/large, content: "short\n"}}
-  state: |
-    kind=file
-    mode=644
-    owner=root
-    group=root
-    uid=0
-    gid=0
-    size=300000
-    sha256=0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f
+  host:
+    files: {/etc/large: {content: null, size: 300000}}
+    given: {FileDigest: 0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f}
   change:
     summary: replace content
     diff: |
@@ -120,16 +86,7 @@ file-too-large-to-show:
 
 file-binary:
   step: {File: {path: /etc/motd, content: "hello\n"}}
-  state: |
-    kind=file
-    mode=644
-    owner=root
-    group=root
-    uid=0
-    gid=0
-    size=4
-    sha256=0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f
-    content=YQBiCg==
+  host: {files: {/etc/motd: {content: "a\0b\n"}}}
   change:
     summary: replace content
     diff: |
@@ -138,7 +95,7 @@ file-binary:
 
 file-with-control-characters:
   step: {File: {path: /etc/motd, content: "\e[31mred\e[0m\fform feed\n\ttab, \x85 and no newline"}}
-  state: "kind=absent\n"
+  host: {}
   change:
     summary: create
     diff: |
@@ -151,18 +108,18 @@ file-with-control-characters:
 
 file-is-a-link:
   step: {File: {path: /etc/mesos/zk, content: x}}
-  state: "kind=link\ntarget=/somewhere/else\n"
+  host: {files: {/etc/mesos/zk: {is_link: true, target: /somewhere/else}}}
   fails: /etc/mesos/zk is a symbolic link to /somewhere/else
 
 file-is-a-directory:
   step: {File: {path: /etc/mesos/zk, content: x}}
-  state: "kind=directory\n"
+  host: {files: {/etc/mesos/zk: {kind: directory}}}
   fails: /etc/mesos/zk is not a file but directory
 
-file-garbled-probe:
+file-garbled-answer:
   step: {File: {path: /etc/mesos/zk, content: x}}
-  state: "kind=file\n"
-  fails: the probe did not print
+  host: {given: {FileText: {unknown: the answer of the file system is malformed}}}
+  fails: could not ask the file system
 
 # Lines
 
@@ -174,16 +131,13 @@ lines-edit:
         - ["#?\\s*dataDir\\s*=", "dataDir=/var/lib/zookeeper"]
         - ["server\\.1=", "server.1=a:2888:3888"]
         - ["autopurge", ""]
-  state: |
-    kind=file
-    mode=600
-    owner=zookeeper
-    group=hadoop
-    uid=1
-    gid=1
-    size=50
-    sha256=0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f
-    content=dGlja1RpbWU9MjAwMAojIGRhdGFEaXI9L3RtcAphdXRvcHVyZ2UucHVyZ2VJbnRlcnZhbD0xCmRhdGFEaXI9L29wdAo=
+  host:
+    files:
+      /etc/zookeeper/conf/zoo.cfg:
+        content: "tickTime=2000\n# dataDir=/tmp\nautopurge.purgeInterval=1\ndataDir=/opt\n"
+        mode: 0600
+        owner: zookeeper
+        group: hadoop
   change:
     summary: edit
     diff: |
@@ -199,27 +153,18 @@ lines-edit:
 
 lines-as-they-should-be:
   step: {Lines: {path: /etc/hosts, lines: [["#\\s*a", "a=1"], ["b", ""]]}}
-  state: |
-    kind=file
-    mode=600
-    owner=a
-    group=b
-    uid=1
-    gid=1
-    size=3
-    sha256=0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f
-    content=YT0x
+  host: {files: {/etc/hosts: {content: a=1, mode: 0600, owner: a, group: b}}}
   nothing: true
   because:
-    - {content: "", summary: edit}           # nothing in it
-    - {content: IyBhCg==, summary: edit}     # "# a"
-    - {content: YT0xCmIK, summary: edit}     # "a=1", "b"
-    - {content: YT0xCmE9MQo=, summary: edit} # "a=1" twice
-    - {kind: absent, summary: create}
+    - {files: {/etc/hosts: {content: ""}}, summary: edit}
+    - {files: {/etc/hosts: {content: "# a\n"}}, summary: edit}
+    - {files: {/etc/hosts: {content: "a=1\nb\n"}}, summary: edit}
+    - {files: {/etc/hosts: {content: "a=1\na=1\n"}}, summary: edit}
+    - {files: {/etc/hosts: null}, summary: create}
 
 lines-create:
   step: {Lines: {path: /etc/default/mesos-master, lines: [["PORT=", "PORT=8150"]]}}
-  state: "kind=absent\n"
+  host: {}
   change:
     summary: create
     diff: |
@@ -230,19 +175,19 @@ lines-create:
 
 lines-absent-and-none-desired:
   step: {Lines: {path: /etc/hosts, lines: [["b", ""]]}}
-  state: "kind=absent\n"
+  host: {}
   nothing: true
 
 lines-file-too-large:
   step: {Lines: {path: /etc/hosts, lines: [["a", "a"]]}}
-  state: "kind=file\nsize=300000\nsha256=00\n"
+  host: {files: {/etc/hosts: {content: null, size: 300000}}}
   fails: /etc/hosts is, or would be, larger than 262144 bytes
 
 # Directory
 
 directory-create:
   step: {Directory: {path: /var/lib/zookeeper, mode: "0750", owner: zookeeper, group: hadoop}}
-  state: "kind=absent\n"
+  host: {}
   change:
     summary: create
     diff: "+mode: 750\n+owner: zookeeper\n+group: hadoop\n"
@@ -250,21 +195,21 @@ directory-create:
 
 directory-owner:
   step: {Directory: {path: /var/lib/zookeeper, owner: zookeeper}}
-  state: "kind=directory\nmode=755\nowner=root\ngroup=root\nuid=0\ngid=0\n"
+  host: {files: {/var/lib/zookeeper: {kind: directory, mode: 0755}}}
   change: {summary: set owner, diff: "-owner: root\n+owner: zookeeper\n", actions: [owner]}
 
 directory-as-it-should-be:
   step: {Directory: {path: /var/lib/zookeeper, mode: "1777"}}
-  state: "kind=directory\nmode=1777\nowner=root\ngroup=root\nuid=0\ngid=0\n"
+  host: {files: {/var/lib/zookeeper: {kind: directory, mode: 01777}}}
   nothing: true
   because:
-    - {mode: "777", summary: set mode}
-    - {owner: a, uid: "1", summary: set owner}
-    - {kind: absent, summary: create}
+    - {files: {/var/lib/zookeeper: {mode: 0777}}, summary: set mode}
+    - {files: {/var/lib/zookeeper: {owner: a, uid: 1}}, summary: set owner}
+    - {files: {/var/lib/zookeeper: null}, summary: create}
 
 directory-is-a-file:
   step: {Directory: {path: /var/lib/zookeeper}}
-  state: "kind=other\n"
+  host: {files: {/var/lib/zookeeper: {}}}
   fails: /var/lib/zookeeper exists and is not a directory
 
 # Package
@@ -326,13 +271,7 @@ rpm-is-installed:
 
 service-start-and-enable:
   step: {Service: {name: mesos-master}}
-  state: |
-    LoadState=loaded
-    ActiveState=inactive
-    SubState=dead
-    UnitFileState=disabled
-    MainPID=0
-    ActiveEnterTimestampMonotonic=0
+  host: {units: {mesos-master: {enablement: disabled}}}
   change:
     summary: enable, start
     diff: "-enabled: disabled\n+enabled: enabled\n-state: inactive (dead)\n+state: active\n"
@@ -340,7 +279,7 @@ service-start-and-enable:
 
 service-enabled-until-the-next-boot:
   step: {Service: {name: docker}}
-  state: "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled-runtime\nMainPID=0\nActiveEnterTimestampMonotonic=1\n"
+  host: {units: {docker: {active: active, sub: running, enablement: enabled-runtime}}}
   change:
     summary: disable --runtime, enable
     diff: "-enabled: enabled-runtime\n+enabled: enabled\n"
@@ -348,7 +287,7 @@ service-enabled-until-the-next-boot:
 
 service-in-a-crash-loop:
   step: {Service: {name: mesos-slave, gate: restart-slave, consequence: tasks are lost}}
-  state: "LoadState=loaded\nActiveState=activating\nSubState=auto-restart\nUnitFileState=enabled\nMainPID=0\n"
+  host: {units: {mesos-slave: {active: activating, sub: auto-restart}}}
   change:
     summary: start
     diff: "-state: activating (auto-restart)\n+state: active\n"
@@ -356,7 +295,7 @@ service-in-a-crash-loop:
 
 service-stopped-in-a-crash-loop:
   step: {Service: {name: mesos-slave, running: false, enabled: false, gate: stop-slave}}
-  state: "LoadState=loaded\nActiveState=activating\nSubState=auto-restart\nUnitFileState=disabled\nMainPID=0\n"
+  host: {units: {mesos-slave: {active: activating, sub: auto-restart, enablement: disabled}}}
   change:
     summary: stop
     diff: "-state: activating (auto-restart)\n+state: inactive\n"
@@ -370,19 +309,10 @@ service-older-than-a-file:
       restart_if_newer: [/etc/docker/daemon.json, "/etc/a b"]
       gate: restart-docker
       consequence: containers end
-  state: |
-    LoadState=loaded
-    ActiveState=active
-    SubState=running
-    UnitFileState=enabled
-    MainPID=812
-    ActiveEnterTimestampMonotonic=900000000
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700000899.0000000000 /etc/docker/daemon.json
-    watched=1700000900.2500000000 /etc/a b
+  host:
+    units: {docker: {pid: 812}}
+    processes: {812: {arguments: [/usr/bin/docker, daemon]}}
+    files: {/etc/docker/daemon.json: {modified: 999499}, /etc/a b: {modified: 999500.25}}
   change:
     summary: restart
     diff: "-configuration: older than /etc/a b\n+configuration: current\n"
@@ -393,16 +323,9 @@ service-older-than-a-file:
 service-whose-file-is-about-to-change:
   step: {Service: {name: docker, restart_if_newer: [/etc/docker/daemon.json], gate: restart-docker}}
   pending: [/etc/docker/daemon.json]
-  state: |
-    LoadState=loaded
-    ActiveState=active
-    SubState=running
-    UnitFileState=enabled
-    MainPID=812
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
+  host:
+    units: {docker: {pid: 812}}
+    processes: {812: {arguments: [/usr/bin/docker, daemon]}}
   change:
     summary: restart
     diff: "-configuration: older than /etc/docker/daemon.json\n+configuration: current\n"
@@ -411,16 +334,9 @@ service-whose-file-is-about-to-change:
 
 service-without-a-main-process:
   step: {Service: {name: iptables, enabled: null, restart_if_newer: [/etc/sysconfig/iptables]}}
-  state: |
-    LoadState=loaded
-    ActiveState=active
-    SubState=exited
-    UnitFileState=static
-    MainPID=0
-    ActiveEnterTimestampMonotonic=900000000
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700000901.0000000000 /etc/sysconfig/iptables
+  host:
+    units: {iptables: {active: active, sub: exited, enablement: static, active_since: 900}}
+    files: {/etc/sysconfig/iptables: {modified: 999901}}
   change:
     summary: restart
     diff: "-configuration: older than /etc/sysconfig/iptables\n+configuration: current\n"
@@ -431,20 +347,12 @@ service-that-started-by-itself-from-the-unit-of-before:
     Service:
       name: mesos-slave
       restart_if_newer: [/etc/mesos/zk, /etc/systemd/system/mesos-slave.service.d/limits.conf]
-  state: |
-    LoadState=loaded
-    ActiveState=active
-    SubState=running
-    UnitFileState=enabled
-    MainPID=812
-    ActiveEnterTimestampMonotonic=900000000
-    NeedDaemonReload=yes
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700000899.9 /etc/mesos/zk
-    watched=1700000899.9 /etc/systemd/system/mesos-slave.service.d/limits.conf
+  host:
+    units: {mesos-slave: {pid: 812, needs_reload: true}}
+    processes: {812: {arguments: [/usr/sbin/mesos-slave]}}
+    files:
+      /etc/mesos/zk: {modified: 999499.9}
+      /etc/systemd/system/mesos-slave.service.d/limits.conf: {modified: 999499.9}
   change:
     summary: restart
     diff: |
@@ -454,42 +362,27 @@ service-that-started-by-itself-from-the-unit-of-before:
 
 service-as-it-should-be:
   step: {Service: {name: docker, restart_if_newer: [/etc/docker/daemon.json]}}
-  state: |
-    LoadState=loaded
-    ActiveState=active
-    SubState=running
-    UnitFileState=enabled
-    MainPID=812
-    ActiveEnterTimestampMonotonic=900000000
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700000899.9 /etc/docker/daemon.json
+  host:
+    units: {docker: {pid: 812}}
+    processes: {812: {arguments: [/usr/bin/docker, daemon]}}
+    files: {/etc/docker/daemon.json: {modified: 999499.9}}
   nothing: true
   because:
-    - {ActiveState: failed, SubState: failed, summary: start}
-    - {UnitFileState: disabled, summary: enable}
-    - {watched: 1700000900.1 /etc/docker/daemon.json, summary: restart}
+    - {units: {docker: {active: failed, sub: failed}}, summary: start}
+    - {units: {docker: {enablement: disabled}}, summary: enable}
+    - {files: {/etc/docker/daemon.json: {modified: 999500.1}}, summary: restart}
 
 service-file-from-the-future:
   step: {Service: {name: docker, restart_if_newer: [/etc/docker/daemon.json]}}
-  state: |
-    LoadState=loaded
-    ActiveState=active
-    SubState=running
-    UnitFileState=enabled
-    MainPID=812
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700004600.5 /etc/docker/daemon.json
+  host:
+    units: {docker: {pid: 812}}
+    processes: {812: {arguments: [/usr/bin/docker, daemon]}}
+    files: {/etc/docker/daemon.json: {modified: 1003600}}
   fails: /etc/docker/daemon.json is dated 3600 s in the future
 
 service-stop-and-disable:
   step: {Service: {name: mesos-slave, running: false, enabled: false, gate: stop-slave, consequence: tasks end}}
-  state: "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=1\n"
+  host: {units: {mesos-slave: {pid: 1}}}
   change:
     summary: disable, stop
     diff: "-enabled: enabled\n+enabled: disabled\n-state: active (running)\n+state: inactive\n"
@@ -499,12 +392,12 @@ service-stop-and-disable:
 
 service-neither-desired-nor-there:
   step: {Service: {name: mesos-slave, running: false, enabled: false}}
-  state: "LoadState=not-found\nActiveState=inactive\nSubState=dead\nMainPID=0\n"
+  host: {}
   nothing: true
 
 service-whose-unit-systemd-has-not-read-yet:
   step: {Service: {name: mesos-slave}}
-  state: "LoadState=not-found\nActiveState=inactive\nSubState=dead\nMainPID=0\nfile=yes\n"
+  host: {files: {/usr/lib/systemd/system/mesos-slave.service: {}}}
   change:
     summary: enable, start
     diff: "-enabled: no\n+enabled: enabled\n-state: inactive (dead)\n+state: active\n"
@@ -512,17 +405,17 @@ service-whose-unit-systemd-has-not-read-yet:
 
 service-not-there:
   step: {Service: {name: mesos-slave}}
-  state: "LoadState=not-found\nActiveState=inactive\nSubState=dead\nMainPID=0\n"
+  host: {}
   fails: systemd has no service mesos-slave
 
 service-masked:
   step: {Service: {name: mesos-slave}}
-  state: "LoadState=masked\nActiveState=inactive\nSubState=dead\nUnitFileState=masked\nMainPID=0\n"
+  host: {units: {mesos-slave: {load: masked, enablement: masked}}}
   fails: the unit of mesos-slave is masked
 
 service-that-cannot-be-enabled:
   step: {Service: {name: rc-local}}
-  state: "LoadState=loaded\nActiveState=active\nSubState=exited\nUnitFileState=static\nMainPID=0\n"
+  host: {units: {rc-local: {active: active, sub: exited, enablement: static}}}
   fails: "rc-local cannot be enabled: its unit is static"
 
 # CommandService
@@ -536,7 +429,7 @@ command-service-start:
       pid_file: /var/run/zookeeper_server.pid
       process: QuorumPeerMain
       restart_if_newer: [/etc/zookeeper/conf/zoo.cfg]
-  state: "pid=\nnow=1700001000.5\nuptime=1000.50\nwatched=1700000999.0 /etc/zookeeper/conf/zoo.cfg\n"
+  host: {files: {/etc/zookeeper/conf/zoo.cfg: {modified: 999999}}}
   change:
     summary: start
     diff: "-state: not running\n+state: running\n"
@@ -544,13 +437,11 @@ command-service-start:
 
 command-service-restart:
   step: *zookeeper
-  state: |
-    pid=4711
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700000999.0 /etc/zookeeper/conf/zoo.cfg
+  host:
+    processes: {4711: {arguments: [java, QuorumPeerMain]}}
+    files:
+      /var/run/zookeeper_server.pid: {content: "4711"}
+      /etc/zookeeper/conf/zoo.cfg: {modified: 999999}
   change:
     summary: restart
     diff: "-configuration: older than /etc/zookeeper/conf/zoo.cfg\n+configuration: current\n"
@@ -558,18 +449,16 @@ command-service-restart:
 
 command-service-as-it-should-be:
   step: *zookeeper
-  state: |
-    pid=4711
-    ticks=90000
-    hertz=100
-    now=1700001000.5
-    uptime=1000.50
-    watched=1700000800.0 /etc/zookeeper/conf/zoo.cfg
+  host:
+    processes: {4711: {arguments: [java, QuorumPeerMain]}}
+    files:
+      /var/run/zookeeper_server.pid: {content: "4711"}
+      /etc/zookeeper/conf/zoo.cfg: {modified: 999400}
   nothing: true
   because:
-    - {pid: "", summary: start}
-    - {watched: 1700000901.0 /etc/zookeeper/conf/zoo.cfg, summary: restart}
-    - {ticks: "100", watched: 1700000800.0 /etc/zookeeper/conf/zoo.cfg, summary: restart}
+    - {processes: {4711: null}, summary: start}
+    - {files: {/etc/zookeeper/conf/zoo.cfg: {modified: 999501}}, summary: restart}
+    - {processes: {4711: {started: 100}}, summary: restart}
 
 command-service-stop:
   step:
@@ -580,7 +469,10 @@ command-service-stop:
       pid_file: /var/run/zookeeper_server.pid
       process: QuorumPeerMain
       running: false
-  state: "pid=4711\nticks=90000\nhertz=100\n"
+  host:
+    processes: {4711: {arguments: [java, QuorumPeerMain]}}
+    files:
+      /var/run/zookeeper_server.pid: {content: "4711"}
   change:
     summary: stop
     diff: "-state: running, pid 4711\n+state: stopped\n"
@@ -607,4 +499,4 @@ command-holds:
   step: {Command: {name: rsyslog accepts its configuration, probe_script: rsyslogd -N1, command: "false"}}
   state: "holds=0\nall well\n"
   nothing: true
-  because: [{holds: "1", summary: run}]
+  because: [{state: "holds=1\nall well\n", summary: run}]

@@ -1,20 +1,24 @@
-"""Steps as data: golden/steps.yml has the change that each step plans from a state, golden/scripts/ has its script.
+"""Steps as data: golden/steps.yml has the change that each step plans on a host, golden/scripts/ has its script.
 
 After an intended change of a script, run `python tests/unit/steps/test_steps_golden.py` and read the diff.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from model_host import ModelHost
 
 from runbook import steps
 from runbook.errors import StepFailed
+from runbook.facts import Unknown
+from runbook.facts.fact import Fact
 from runbook.hashing import sha256
 from runbook.remote.engine.step import Change, Step
 
@@ -35,8 +39,47 @@ def step_of(case: Mapping[str, Any]) -> Step:
     return step
 
 
-def plan_of(case: Mapping[str, Any], state: str | None = None) -> Change | None:
-    return step_of(case).plan(case["state"] if state is None else state, frozenset(case.get("pending", ())))
+def fact_classes(base: type = Fact) -> Iterator[type]:
+    for kind in base.__subclasses__():
+        yield kind
+        yield from fact_classes(kind)
+
+
+def model_of(described: Mapping[str, Any]) -> ModelHost:
+    """Return the `host` of a case."""
+    host = ModelHost()
+    for path, fields in described.get("files", {}).items():
+        status = {name: value for name, value in fields.items() if name != "content"}
+        content = fields.get("content", "")
+        host.write(path, content or "", **status)
+        if content is None:  # too large, or unreadable
+            host.files[path] = replace(host.files[path], content=None)
+    for name, fields in described.get("units", {}).items():
+        host.unit(name, **fields)
+    for pid, fields in described.get("processes", {}).items():
+        details = dict(fields)
+        host.run(pid, *details.pop("arguments"), **details)
+    for name, version in described.get("packages", {}).items():
+        host.install(name, version)
+    kinds = {kind.__name__: kind for kind in fact_classes()}
+    for name, value in described.get("given", {}).items():
+        is_unknown = isinstance(value, dict) and "unknown" in value
+        host.given[kinds[name]] = Unknown(value["unknown"]) if is_unknown else value
+    return host
+
+
+def merged(current: Any, patch: Any) -> Any:
+    """Return data after a merge patch (RFC 7396)."""
+    if not isinstance(patch, dict):
+        return patch
+    members = {**(current or {}), **{key: merged((current or {}).get(key), value) for key, value in patch.items()}}
+    return {key: value for key, value in members.items() if patch.get(key, True) is not None}
+
+
+def plan_of(case: Mapping[str, Any]) -> Change | None:
+    step = step_of(case)
+    state = model_of(case.get("host", {})).state(case.get("state", ""))
+    return step.plan(state, frozenset(case.get("pending", ())))
 
 
 def as_case(change: Change) -> dict[str, Any]:
@@ -69,11 +112,11 @@ def test_a_state_leads_to_a_plan(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "reason"), [(name, reason) for name, case in CASES.items() for reason in case.get("because", ())]
 )
-def test_each_fact_that_keeps_a_step_from_changing_matters(name: str, reason: dict[str, str]) -> None:
-    facts = {key: value for key, value in reason.items() if key != "summary"}
-    kept = [line for line in CASES[name]["state"].splitlines() if line.partition("=")[0] not in facts]
-    state = "\n".join([*(f"{key}={value}" for key, value in facts.items()), *kept, ""])
-    change = plan_of(CASES[name], state)
+def test_each_fact_that_keeps_a_step_from_changing_matters(name: str, reason: dict[str, Any]) -> None:
+    case = CASES[name]
+    patch = {key: value for key, value in reason.items() if key not in ("summary", "state")}
+    state = reason.get("state", case.get("state", ""))
+    change = plan_of({**case, "host": merged(case.get("host"), patch), "state": state})
     assert change is not None
     assert change.summary == reason["summary"]
 

@@ -20,7 +20,7 @@ elif [ -f "$p" ]; then s=$(sha256sum < "$p"); now=${s%% *}
 elif [ -e "$p" ]; then now=other
 else now=absent
 fi
-[ "$now" = 0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f ] || { echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }
+[ "$now" = 3a100994c4e38751871e6e8eef9adad2b20177fdeaf650daacdcd74f4c9421e3 ] || { echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }
 b="$RUNBOOK_BACKUP"
 if [ -e "$p" ] && ! [ -e "$b$p" ]; then
   mkdir -p -m 700 /var/lib/runbook/backup "$b"; mkdir -p "$b$d"; cp -p "$p" "$b/.part"

@@ -20,7 +20,7 @@ elif [ -f "$p" ]; then s=$(sha256sum < "$p"); now=${s%% *}
 elif [ -e "$p" ]; then now=other
 else now=absent
 fi
-[ "$now" = 0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f ] || { echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }
+[ "$now" = 01d09d19c2139a46aebfb577780d123d7396e97201bc7ead210a2ebff8239dee ] || { echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }
 if selinuxenabled 2>/dev/null; then
   if [ -e "$p" ] && l=$(restorecon -n -v "$p" 2>/dev/null) && [ -z "$l" ]
   then chcon --reference="$p" "$t"

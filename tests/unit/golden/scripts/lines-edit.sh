@@ -23,7 +23,7 @@ elif [ -f "$p" ]; then s=$(sha256sum < "$p"); now=${s%% *}
 elif [ -e "$p" ]; then now=other
 else now=absent
 fi
-[ "$now" = 0263829989b6fd954f72baaf2fc64bc2e2f01d692d4de72986ea808f6e99813f ] || { echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }
+[ "$now" = 6dfe833e1f860eef5c04322a10af895c93103059cd302f5e5f643c33f679d207 ] || { echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }
 b="$RUNBOOK_BACKUP"
 if [ -e "$p" ] && ! [ -e "$b$p" ]; then
   mkdir -p -m 700 /var/lib/runbook/backup "$b"; mkdir -p "$b$d"; cp -p "$p" "$b/.part"
