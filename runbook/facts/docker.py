@@ -13,7 +13,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Self, TypeVar
 
+from runbook.facts.daemons import ProcessSearch
 from runbook.facts.fact import AnyFact, Fact, FactAnswer, Fetched, Found, Missing, Unknown
+from runbook.facts.host import HostFacts
+from runbook.facts.processes import ProcessDetails
 from runbook.secrets import mask
 
 T = TypeVar("T")
@@ -30,6 +33,20 @@ esac
 """The sh text after which no client starts a stopped Docker, as one does that connects to a socket of systemd."""
 
 IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {NOT_INSTALLED}; exit; }}\n{LEAVE_STOPPED}"
+
+
+UNIT = "docker"
+DAEMON_NAMES = "dockerd?(-current|-latest)?"
+DAEMON_WORD = "daemon|(.*/)?dockerd(-current|-latest)?"
+"""The argument that tells the daemon from a client: up to 1.11 both are the program `docker`."""
+
+
+def docker_daemon(host: HostFacts) -> ProcessDetails | None:
+    """Return Docker's daemon, also if its unit did not start it; None if it does not run. Raises FactUnknown.
+
+    If the unit's main process is a wrapper without a daemon below it, that wrapper is returned.
+    """
+    return ProcessSearch(host, UNIT, DAEMON_NAMES, DAEMON_WORD).process()
 
 
 class DockerFact(Fact[T]):

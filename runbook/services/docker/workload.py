@@ -14,6 +14,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Self
 
+from runbook.facts import Found, HostFacts
+from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.docker import UNIT, DockerInfo, docker_daemon
+from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, values
 from runbook.remote.ssh.shell import shared
 from runbook.remote.ssh.state_directory import state_path
@@ -23,14 +27,15 @@ from runbook.wording import plural
 
 # what a restart ends
 
-_APP_ID = '{{range .Config.Env}}{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}}{{.}}{{end}}{{end}}'
+_APP_ID = "MARATHON_APP_ID"
+_OLD = '{{range .Config.Env}}{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}}{{.}}{{end}}{{end}}'
 _RUNNING = f"""\
 if command -v docker >/dev/null 2>&1; then
   if shown=$(timeout 30 docker ps --format '{{{{.Names}}}} ({{{{.Image}}}})' 2>/dev/null); then
     echo listed=yes
     printf '%s\\n' "$shown" | sed -n 's/^./container=&/p'
     inspect_each 'mounts={{{{.Name}}}} {{{{json .Mounts}}}}
-task_of={{{{.Name}}}} {_APP_ID}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
+task_of={{{{.Name}}}} {_OLD}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
     {DOCKER_INFO} | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
     systemctl show -p RequiredBy,BoundBy,ConsistsOf docker 2>/dev/null | sed 's/^[A-Za-z]*=/tied=/'
   elif activity=$(systemctl is-active docker 2>/dev/null); then
@@ -82,6 +87,29 @@ class Workload:
         silent, live_restore = bool(values(output, "silent")), values(output, "live_restore") == ("true",)
         tied = tuple(unit for line in values(output, "tied") for unit in line.split() if unit.endswith(".service"))
         return cls(containers, data, listed, silent, live_restore, apps=apps, tied=tied)
+
+    @classmethod
+    def of(cls, host: HostFacts) -> Self:
+        """Read the containers of a host. Raises FactUnknown if it is unknown even whether Docker runs."""
+        host.load([RunningContainers(), Unit(UNIT)])
+        unit = host.value(Unit(UNIT)) or NO_UNIT
+        listing = host[RunningContainers()]
+        if not isinstance(listing, Found):
+            return cls(silent=not unit.is_stopped or docker_daemon(host) is not None)
+        inspections = {f"{row.name} ({row.image})": InspectedContainer(row.id) for row in listing.value}
+        host.load([*inspections.values(), DockerInfo()])
+        data: dict[str, tuple[str, ...] | None] = dict.fromkeys(sorted(inspections))
+        apps = {}
+        for container in data:
+            if isinstance(answer := host[inspections[container]], Found):
+                data[container] = host_data(answer.value.inspected)
+                if app := answer.value.environment.get(_APP_ID):
+                    apps[container] = app
+        report = host[DockerInfo()]
+        live_restore = isinstance(report, Found) and report.value.values.get("Live Restore Enabled") == "true"
+        dependents = " ".join(unit.properties.get(name, "") for name in ("RequiredBy", "BoundBy", "ConsistsOf"))
+        tied = tuple(name for name in dependents.split() if name.endswith(".service"))
+        return cls(tuple(data), data, listed=True, live_restore=live_restore, apps=apps, tied=tied)
 
     @property
     def docker_runs(self) -> bool:

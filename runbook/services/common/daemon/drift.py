@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from runbook.facts import HostFacts
+from runbook.facts.daemons import daemon_processes, main_pid
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileTree, HostFile
 from runbook.facts.processes import Processes
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change, host_of
-from runbook.services.common.daemon.process import daemon_processes, main_pid
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 

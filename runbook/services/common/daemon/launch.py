@@ -15,6 +15,7 @@ from itertools import dropwhile
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.daemons import ProcessSearch
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
 from runbook.facts.processes import ProcessDetails, Processes
@@ -24,7 +25,6 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon import unit_file
 from runbook.services.common.daemon.hiding import hidden_arguments, hidden_variables, shown
 from runbook.services.common.daemon.named_files import NamedFiles
-from runbook.services.common.daemon.process import ProcessSearch
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 
 _UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")

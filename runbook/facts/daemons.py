@@ -1,0 +1,91 @@
+"""Find the process of a daemon, and the unit that controls it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from runbook.facts.files import PathStatus
+from runbook.facts.host import HostFacts
+from runbook.facts.processes import Process, ProcessDetails, Processes
+from runbook.facts.units import NO_UNIT, Unit
+
+
+def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[ProcessDetails]:
+    """Return the host's own processes whose name matches `names`, and one of whose arguments matches `word`.
+
+    Tasks of Mesos and processes in containers are left out. Raises FactUnknown.
+    """
+    candidates = host.existing(map(Process, host.need(Processes()).named(names)))
+    return [process for process in candidates if _is_daemon(process, names, word)]
+
+
+def _is_daemon(process: ProcessDetails, names: str, word: str) -> bool:
+    if not re.fullmatch(names, process.name):  # children of a slave have its name until they call exec
+        return False
+    if process.in_container or "--help" in process.arguments or "--version" in process.arguments:
+        return False
+    if "/mesos_executors.slice" in process.cgroups or "MESOS_SANDBOX" in (process.variables or {}):
+        return False
+    return any(re.fullmatch(word, argument, re.DOTALL) for argument in process.arguments)
+
+
+def main_pid(host: HostFacts, unit: str) -> int:
+    """Return the main process of a unit; 0 if it has none. Raises FactUnknown."""
+    return (host.value(Unit(unit)) or NO_UNIT).main_pid
+
+
+@dataclass(frozen=True)
+class ProcessSearch:
+    """The search for the daemon of the service `unit` on a host. `names` and `word` are as for `daemon_processes`."""
+
+    host: HostFacts
+    unit: str
+    names: str
+    word: str
+
+    def process(self, pid: int = 0) -> ProcessDetails | None:
+        """Return the daemon: `pid` or the unit's main process, or the process below it if that is only a wrapper.
+
+        Without either, it is a daemon that runs outside the unit. Raises FactUnknown.
+        """
+        pid = pid or main_pid(self.host, self.unit)
+        process = self.host.value(Process(pid)) if pid else None
+        if not self.names or (process is not None and not self._is_wrapper(process)):
+            return process
+        for other in daemon_processes(self.host, self.names, self.word):
+            if process is None or (not other.is_shell and self._is_below(other.pid, process.pid, self._is_wrapper)):
+                process = other
+        return process
+
+    def owner(self, process: ProcessDetails) -> str:
+        """Return the service that controls a process; empty if none does. Raises FactUnknown.
+
+        A process that was started from a login, by cron or by rc.local is in the cgroup of that service. So another
+        unit counts only if its main process is the daemon or a shell above it, or if it is an init script.
+        """
+        if self._is_below(process.pid, main_pid(self.host, self.unit), lambda _: True):
+            return self.unit
+        service = process.service
+        if service in ("", self.unit):
+            return service
+        main = main_pid(self.host, service)
+        if self._is_below(process.pid, main, lambda parent: parent.is_shell):
+            return service
+        is_init_script = not main and self.host.value(PathStatus(f"/etc/init.d/{service}")) is not None
+        return service if is_init_script else ""
+
+    def _is_wrapper(self, process: ProcessDetails) -> bool:
+        return process.is_shell or not re.fullmatch(self.names, process.name)
+
+    def _is_below(self, pid: int, top: int, passes: Callable[[ProcessDetails], bool]) -> bool:
+        """Return whether a process is `top`, or descends from it through processes that all pass, `top` included."""
+        if pid == top or not top:
+            return pid == top
+        ancestors = [process.parent for process in self.host.need(Processes()).lineage(pid)]
+        if top not in ancestors:
+            return False
+        between = ancestors[: ancestors.index(top) + 1]
+        processes = self.host.existing(map(Process, between))
+        return len(processes) == len(between) and all(map(passes, processes))
