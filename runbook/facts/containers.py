@@ -91,6 +91,12 @@ class ContainerDetails:
         return str(self.inspected["Image"])
 
     @property
+    def writable_paths(self) -> tuple[str, ...]:
+        """The paths of the host to which it may write. A tmpfs has none."""
+        mounts = self.inspected.get("Mounts") or ()
+        return tuple(mount["Source"] for mount in mounts if mount.get("RW") and mount.get("Source"))
+
+    @property
     def environment(self) -> Mapping[str, str]:
         """Its variables."""
         return variables(self.inspected["Config"].get("Env") or ())

@@ -11,7 +11,6 @@ Durability is proved by a row that is written before a container is killed, and 
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -21,9 +20,7 @@ import pandas as pd
 
 from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
+from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts
@@ -34,7 +31,6 @@ from runbook.services.mysql.items import UNFINISHED
 from runbook.services.mysql.steps import data_host, mysql_app
 from runbook.site import Site
 from runbook.steps.container_drift import unrequested
-from runbook.steps.images import ASK_DOCKER
 
 SYSTEM = "mysql"
 """The server's own database, whose tables the document shows."""
@@ -106,10 +102,8 @@ def runs(hosts: Hosts) -> CheckOutcome:
         text = f"{app['id']} is not rolled out: {task_counts(app)}"
         return CheckOutcome(False, text, outcome.table, "deploy it (section 6.2), or run the diagnosis")
     container = host.of_task(place.task)
-    output = hosts.only(place.host).run(options_question(container.id))[place.host]
-    if output.error is not None:
-        return CheckOutcome.of_error(output.error)
-    drift = sorted(unrequested_options(output, mysql_app(hosts.site)))
+    assert container.details is not None
+    drift = sorted(unrequested_options(container.details.inspected, mysql_app(hosts.site)))
     if not drift:
         return outcome
     options = "; ".join(f"{option} is {actual}, expected {expected}" for option, (actual, expected) in drift)
@@ -165,27 +159,16 @@ COMPARED = frozenset(
 SANDBOX = "/mnt/mesos/sandbox"
 """The mount point of a task's sandbox: the default of mesos-slave's `sandbox_directory`."""
 
-_OPTIONS = """\
-docker inspect --type container -f 'host={{{{json .HostConfig}}}}' {container}
-docker inspect --type container -f 'networks={{{{json .NetworkSettings.Networks}}}}' {container}
-"""
 
-
-def options_question(container: str) -> str:
-    """Return the sh text whose output `unrequested_options` reads."""
-    return ASK_DOCKER + _OPTIONS.format(container=quote(container))
-
-
-def unrequested_options(output: Output, app: App) -> Iterator[tuple[str, tuple[str, str]]]:
+def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tuple[str, tuple[str, str]]]:
     """Yield each option of `docker run` in which a container differs from its app, with (actual, expected) value."""
-    shown = {key: json.loads(line) for key in ("host", "networks") for line in values(output.stdout, key)}
-    host: Mapping[str, Any] = shown.get("host") or {}
+    host = inspected["HostConfig"]
     docker = docker_of(app)
     requested = {str(parameter["key"]) for parameter in docker.get("parameters") or ()}
     requested |= {"privileged", "security-opt"} if docker.get("privileged") else set()
     requested |= {"network"} if docker.get("network", "HOST") != "BRIDGE" else set()
-    inspected = {"Id": "", "HostConfig": host, "NetworkSettings": {"Networks": shown.get("networks")}}
-    for option, pair in unrequested(inspected).items():
+    options = {"Id": "", "HostConfig": host, "NetworkSettings": inspected["NetworkSettings"]}
+    for option, pair in unrequested(options).items():
         if (option in COMPARED or option.startswith("network ")) and option not in requested:
             yield option, pair
     if host.get("Memory") and "memory" not in requested and host["Memory"] != int(app["mem"] * 2**20):

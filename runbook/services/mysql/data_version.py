@@ -7,8 +7,12 @@ mysql_upgrade_history, as MySQL 8.4.2 writes it; the variables MYSQL_VERSION and
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
-from runbook.remote.probes import values
+from runbook.facts import HostFacts
+from runbook.facts.contents import FileStart
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, Listing
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.routes import GUIDE, Hop, line
 from runbook.services.versions.table import Component, Refusal, dotted, of_image, unsupported
@@ -16,21 +20,25 @@ from runbook.services.versions.table import Component, Refusal, dotted, of_image
 Release = tuple[Component, str]
 """MySQL or MariaDB, and its version."""
 
-PROBE = r"""
-for f in "$d"/ib_logfile0 "$d"/'#innodb_redo'/'#ib_redo'*[0-9]; do
-  [ ! -f "$f" ] || echo "creator=$(head -c 48 "$f" | tail -c 32 | tr -cd 'A-Za-z0-9. ')"
-done
-cat "$d"/mysql_upgrade_history "$d"/mysql_upgrade_info 2>/dev/null | tr '\0' ' ' |
-  grep -oE '[0-9]+\.[0-9]+\.[0-9]+(-MariaDB)?' | sed 's/^/upgraded=/'
-[ -z "$image" ] || docker inspect --type image -f '{{range .Config.Env}}{{println .}}{{end}}' "$image" 2>/dev/null |
-  grep -E '^(MYSQL|MARIADB)_VERSION='
-"""
-"""Prints the versions in the data directory `$d` and in the image `$image`."""
+_CREATOR = slice(16, 48)
+_UPGRADE_FILES = ("mysql_upgrade_history", "mysql_upgrade_info")
 
 
-def of_data(output: str) -> Release | None:
-    """Return the newest release that has left its version in the data directory; None if there is none."""
-    stamps = [*values(output, "creator"), *values(output, "upgraded")]
+def facts_of(directory: str) -> list[AnyFact]:
+    """Return the facts with which `of_data` begins."""
+    texts = (FileText(f"{directory}/{name}") for name in _UPGRADE_FILES)
+    return [Listing(directory), Listing(f"{directory}/#innodb_redo"), *texts]
+
+
+def of_data(host: HostFacts, directory: str) -> Release | None:
+    """Return the newest release that has left its version in a data directory; None if none has. Raises FactUnknown."""
+    logs = [file.path for file in host.value(Listing(directory)) or () if file.name == "ib_logfile0"]
+    later = host.value(Listing(f"{directory}/#innodb_redo")) or ()
+    logs += [file.path for file in later if re.fullmatch(r"#ib_redo\d+", file.name)]
+    headers = host.existing(FileStart(path, _CREATOR.stop) for path in logs)
+    stamps = [re.sub(rb"[^A-Za-z0-9. ]", b"", header.data[_CREATOR]).decode() for header in headers]
+    for file in host.existing(FileText(f"{directory}/{name}") for name in _UPGRADE_FILES):
+        stamps += re.findall(r"\d+\.\d+\.\d+(?:-MariaDB)?", file.text)
     stamps = [stamp for stamp in stamps if re.match(r"(MySQL |MariaDB )?\d+\.\d+\.\d+", stamp)]
     if not stamps:
         return None
@@ -38,10 +46,10 @@ def of_data(output: str) -> Release | None:
     return Component.MARIADB if "MariaDB" in newest else Component.MYSQL, dotted(version_numbers(newest))
 
 
-def of_environment(output: str) -> Release | None:
+def of_environment(variables: Mapping[str, str]) -> Release | None:
     """Return the release that the variables of the image name; None if they name none."""
     for component, name in ((Component.MARIADB, "MARIADB_VERSION"), (Component.MYSQL, "MYSQL_VERSION")):
-        for numbers in filter(None, map(version_numbers, values(output, name))):
+        if numbers := version_numbers(variables.get(name, "")):
             return component, dotted(numbers)
     return None
 

@@ -8,16 +8,26 @@ Source: `docker inspect` (OOMKilled).
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import partial
 
-from runbook.errors import ConnectionCut, LoginRefused, NotFound, RunbookError, ServiceError, StatementRefused
+from runbook.errors import (
+    ConnectionCut,
+    LoginRefused,
+    NotFound,
+    RunbookError,
+    ServiceError,
+    StatementRefused,
+    StepFailed,
+)
+from runbook.facts import HostFacts
+from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer
+from runbook.facts.contents import FilesContaining
+from runbook.facts.files import FileText
 from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 from runbook.services.common.known_failures import find_failures
@@ -128,15 +138,11 @@ def ended_containers(hosts: Hosts) -> tuple[Finding, ...]:
     ]
     if not ended:
         return ()
-    output = hosts.only(host.name).run(log_script(ended[0].id))[host.name]
-    if output.error is not None:
-        return (Finding(host.name, "the data's host does not answer", output.error.message, output.error.hint or ""),)
-    return tuple(of_log(host.name, ended[0], output.stdout.splitlines()))
-
-
-def log_script(container: str) -> str:
-    """Return the sh text that prints the last lines of a container, running or not."""
-    return f"docker logs --tail {LINES} {quote(container)} 2>&1 | tail -n {LINES} | cut -c 1-400"
+    try:
+        log = hosts.reading(host.name).value(ContainerLog(ended[0].id, LINES))
+    except RunbookError as error:
+        return (Finding(host.name, "the log of MySQL's container cannot be read", error.message, error.hint or ""),)
+    return tuple(of_log(host.name, ended[0], [mask(line)[:400] for line in log.lines] if log else []))
 
 
 def of_log(host: str, ended: MySqlContainer, lines: Sequence[str]) -> Iterator[Finding]:
@@ -162,45 +168,35 @@ def of_log(host: str, ended: MySqlContainer, lines: Sequence[str]) -> Iterator[F
 
 # exposed passwords
 
-_EXPOSED = """\
-for f in {files}; do [ -r "$f" ] || exit 0; done
-known() {{ timeout 30 grep {patterns} "$@" 2>/dev/null; }}
-if [ -d {work_dir}/meta ]; then known -rlF {work_dir}/meta | sed 's/^/file=/'; fi
-if [ -d {backup} ]; then known -rlF {backup} | sed 's/^/file=/'; fi
-for id in $(timeout 30 docker ps -aq 2>/dev/null); do
-  if timeout 30 docker inspect "$id" 2>/dev/null | known -qF; then echo "container=$id"; fi
-done
-exit 0
-"""
 
-
-def exposed_passwords_question(site: Site, work_dir: str = "") -> str:
-    """Return the sh text that lists the files and containers that expose a current password on the data host.
+def _exposing(site: Site, host: HostFacts) -> Iterator[tuple[str, str]]:
+    """Yield each file and container that shows a current password, with a hint. Raises StepFailed if that is unknown.
 
     It searches the slave's task records (`meta` in its work directory), the runbook's backups, and `docker inspect`.
-    The passwords do not leave the host: grep reads them from their files.
     """
-    files = [quote(f"{secrets_directory(site)}/{name}") for name in (ROOT_PASSWORD, PASSWORD)]
-    return _EXPOSED.format(
-        files=" ".join(files),
-        patterns=" ".join(f"-f {file}" for file in files),
-        work_dir=quote(work_dir or site.mesos.slave.work_dir),
-        backup=state_path("backup"),
-    )
+    paths = tuple(f"{secrets_directory(site)}/{name}" for name in (ROOT_PASSWORD, PASSWORD))
+    passwords = [file.text.rstrip("\n") for file in host.existing(map(FileText, paths))]
+    if len(passwords) < len(paths):  # before section 6.1
+        return
+    (work_dir,) = directories(site, SLAVE, "work_dir").on(host)
+    searches = [FilesContaining(directory, paths) for directory in (f"{work_dir}/meta", state_path("backup"))]
+    host.load([*searches, AllContainers()])
+    for files in host.existing(searches):
+        yield from ((f"file {path}", "remove the file") for path in files)
+    for container in host.existing(InspectedContainer(listed.id) for listed in host.value(AllContainers()) or ()):
+        text = json.dumps(container.inspected, ensure_ascii=False)
+        if any(json.dumps(password, ensure_ascii=False)[1:-1] in text for password in passwords):
+            yield f"docker inspect {container.id[:12]}", "remove the container after it has ended (docker rm)"
 
 
 def exposed_passwords(hosts: Hosts) -> Findings:
     """Return where a current password is readable on the data host, outside its own file. Raises HostUnreachable."""
     name = data_host(hosts.site).name
-    question = partial(exposed_passwords_question, hosts.site)
-    output = directories(hosts.site, SLAVE, "work_dir").run(hosts.only(name), question, 120.0)[name]
-    if output.error is not None:
-        raise output.error
-    places = [(f"file {path}", "remove the file") for path in values(output.stdout, "file")]
-    places += [
-        (f"docker inspect {container}", "remove the container after it has ended (docker rm)")
-        for container in values(output.stdout, "container")
-    ]
+    try:
+        places = list(_exposing(hosts.site, hosts.reading(name)))
+    except StepFailed as error:
+        cause = "the search for readable passwords failed"
+        return Findings("exposed passwords", (Finding(name, cause, error.message, error.hint or "", Severity.UNKNOWN),))
     return Findings(
         "exposed passwords",
         tuple(

@@ -1,20 +1,17 @@
-"""The host that holds MySQL's data: its image, data directory, and containers.
-
-One query returns all of them. Only the environment variables that name a container's task and app leave the host:
-others contain passwords.
-"""
+"""The host that holds MySQL's data: its image, data directory, and containers."""
 
 from __future__ import annotations
 
-import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
-from runbook.errors import NotFound, RunbookError, StepFailed
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.ssh.shell import facts, quote
-from runbook.secrets import mask
+from runbook.errors import NotFound, RunbookError
+from runbook.facts import Found, HostFacts
+from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
+from runbook.facts.files import Listing
+from runbook.facts.images import InspectedImage
+from runbook.facts.processes import TASK_ID, variables
+from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import is_host_access
 from runbook.services.marathon.apps import app_id
 from runbook.services.mysql import data_version
@@ -42,29 +39,28 @@ class MySqlContainer:
     volumes: tuple[str, ...] = ()
     task: str = ""
     app: str = ""
+    details: ContainerDetails | None = field(default=None, repr=False, compare=False)
 
     @classmethod
-    def read(cls, block: str) -> MySqlContainer:
-        """Parse what `probe` prints for one container. Raises StepFailed if the format is unknown."""
-        words = values(block, "container")[0].split(" ")
-        if len(words) != 8:
-            raise StepFailed(f"docker inspect answered in an unknown form: {block.splitlines()[0]}")
-        container_id, running, exit_code, out_of_memory, started, finished, image, name = words
-        environment = facts("\n".join(values(block, "env")))
-        published = (line.split(" ")[1] for line in values(block, "port"))
+    def of(cls, details: ContainerDetails) -> MySqlContainer:
+        """Return the container that Docker describes."""
+        inspected, state = details.inspected, details.inspected["State"]
+        bindings = inspected["HostConfig"].get("PortBindings") or {}
+        published = (binding["HostPort"] for bound in bindings.values() for binding in bound or ())
         return cls(
-            id=container_id,
-            name=name.removeprefix("/"),
-            image=image,
-            running=running == "true",
-            exit_code=int(exit_code),
-            out_of_memory=out_of_memory == "true",
-            started=started,
-            finished=finished,
+            id=details.id,
+            name=details.name,
+            image=inspected["Config"]["Image"],
+            running=details.is_running,
+            exit_code=state["ExitCode"],
+            out_of_memory=state["OOMKilled"],
+            started=state["StartedAt"],
+            finished=state["FinishedAt"],
             ports=tuple(int(port) for port in published if port),
-            volumes=tuple(filter(None, values(block, "volume"))),  # a tmpfs has no directory on the host
-            task=environment.get("MESOS_TASK_ID", ""),
-            app=environment.get("MARATHON_APP_ID", ""),
+            volumes=details.writable_paths,
+            task=details.environment.get(TASK_ID, ""),
+            app=details.environment.get("MARATHON_APP_ID", ""),
+            details=details,
         )
 
     @property
@@ -103,30 +99,40 @@ class DataHost:
     @classmethod
     def ask(cls, hosts: Hosts) -> DataHost:
         """Return the state of the host with the data. Raises nothing: if it does not answer, `problem` is set."""
-        name = data_host(hosts.site).name
-        return cls.read(hosts.only(name).run(probe(hosts.site))[name])
+        try:
+            return cls.read(hosts.site, hosts.reading(data_host(hosts.site).name))
+        except RunbookError as error:
+            return cls(problem=error)
 
     @classmethod
-    def read(cls, output: Output) -> DataHost:
-        """Read the output of `probe`."""
-        if not output.ok:
-            return cls(
-                problem=output.error
-                or StepFailed(f"could not determine the state of the host: {mask(output.stderr.strip())}")
-            )
-        try:
-            present = facts(output.stdout)
-            return cls(
-                docker=present["docker"] == "yes",
-                image=bool(present["image"]),
-                directory=present["directory"],
-                database=present["database"] == "yes",
-                containers=tuple(map(MySqlContainer.read, re.split(r"(?m)^(?=container=)", output.stdout)[1:])),
-                written_by=data_version.of_data(output.stdout),
-                image_release=data_version.of_environment(output.stdout),
-            )
-        except StepFailed as error:
-            return cls(problem=error)
+    def read(cls, site: Site, host: HostFacts) -> DataHost:
+        """Read the host, also if it has no Docker that answers. Raises FactUnknown and the errors of the connection."""
+        volume, tag = site.mysql.volume, site.image(site.mysql.image).tag
+        host.load([AllContainers(), *data_version.facts_of(volume)])
+        entries = host.value(Listing(volume))
+        directories = [entry.name for entry in entries or () if entry.kind == "directory"]
+        if "mysql" in directories:
+            state = "initialised"
+        elif entries is None:
+            state = "absent"
+        else:
+            state = "foreign" if entries else "empty"
+        data = cls(directory=state, database=site.mysql.database in directories)
+        data = replace(data, written_by=data_version.of_data(host, volume))
+
+        listed = host[AllContainers()]
+        if not isinstance(listed, Found):
+            return data
+        inspected = [InspectedContainer(container.id) for container in listed.value]
+        host.load([*inspected, InspectedImage(tag)])
+        image = host.value(InspectedImage(tag))
+        return replace(
+            data,
+            docker=True,
+            image=image is not None,
+            containers=tuple(map(MySqlContainer.of, host.existing(inspected))),
+            image_release=image and data_version.of_environment(variables(image.config.get("Env") or ())),
+        )
 
     def of_app(self, site: Site) -> tuple[MySqlContainer, ...]:
         """Return the containers of the app, the newest first."""
@@ -157,45 +163,6 @@ def shares(mount: str, directory: str) -> bool:
 def overlap(path: str, other: str) -> bool:
     """Return whether two directories are the same, or one contains the other."""
     return PurePosixPath(path).is_relative_to(other) or PurePosixPath(other).is_relative_to(path)
-
-
-def probe(site: Site) -> str:
-    """Return the sh text whose output `DataHost.read` reads. It changes nothing, and does not require Docker."""
-    return INSPECT_EACH + _PROBE.format(
-        image=quote(site.image(site.mysql.image).tag),
-        directory=quote(site.mysql.volume),
-        database=quote(site.mysql.database),
-        template=quote(_TEMPLATE),
-        versions=data_version.PROBE,
-    )
-
-
-_TEMPLATE = """\
-container={{.Id}} {{.State.Running}} {{.State.ExitCode}} {{.State.OOMKilled}} {{.State.StartedAt}} \
-{{.State.FinishedAt}} {{.Config.Image}} {{.Name}}
-{{range $inside, $bound := .HostConfig.PortBindings}}{{range $bound}}port={{$inside}} {{.HostPort}}
-{{end}}{{end}}{{range .Mounts}}{{if .RW}}volume={{.Source}}
-{{end}}{{end}}{{range .Config.Env}}env={{.}}
-{{end}}"""
-_PROBE = """\
-if timeout 30 docker version >/dev/null 2>&1; then docker=yes; else docker=no; fi
-echo "docker=$docker"
-image=
-[ $docker = no ] || image=$(docker inspect --type image -f '{{{{.Id}}}}' {image} 2>/dev/null) || image=
-echo "image=$image"
-d={directory}
-if ! [ -d "$d" ]; then echo directory=absent
-elif [ -d "$d/mysql" ]; then echo directory=initialised
-elif [ -n "$(ls -A "$d")" ]; then echo directory=foreign
-else echo directory=empty
-fi
-if [ -d "$d"/{database} ]; then echo database=yes; else echo database=no; fi
-{versions}[ $docker = yes ] || exit 0
-ids=$(docker ps -aq --no-trunc) || exit 1
-[ -n "$ids" ] || exit 0
-inspect_each {template} $ids | grep -E '^(container|port|volume)=|^env=(MESOS_TASK_ID|MARATHON_APP_ID)='
-exit 0
-"""
 
 
 def _seconds(stamp: str) -> str:

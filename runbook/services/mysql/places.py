@@ -7,20 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.files import PathStatus
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.apps import App, app_id, tied_to
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.host import DataHost
-
-_PROBE = """\
-for d in {directories}; do
-  if [ -d "$d/mysql" ]; then printf 'initialised=%s\\n' "$d"; fi
-done
-"""
 
 
 @dataclass(frozen=True, order=True)
@@ -51,19 +46,22 @@ class DataPlaces:
         own = app_id(site.mysql.app)
         directories = {site.mysql.volume, *(path for app in apps if app["id"] == own for path in directories_of(app))}
         directories |= {path for container in host.of_app(site) for path in container.volumes}
-        outputs = hosts.run(_PROBE.format(directories=" ".join(map(quote, sorted(directories)))))
-        places = {
-            DataPlace(name, directory)
-            for name, output in outputs.items()
-            for directory in values(output.stdout, "initialised")
-        }
+        answers = hosts.examine(partial(_initialised, directories=sorted(directories)))
+        places = {place for answer in answers.values() if not isinstance(answer, Unknown) for place in answer}
         names = host_names(site)
         places -= {place for app in apps if app["id"] != own for place in _owned_by(app, names)}
-        return cls(tuple(sorted(places)), tuple(name for name, output in outputs.items() if not output.ok))
+        return cls(
+            tuple(sorted(places)), tuple(name for name, answer in answers.items() if isinstance(answer, Unknown))
+        )
 
     def other_than(self, place: DataPlace) -> list[DataPlace]:
         """Return the initialised directories except `place`."""
         return [other for other in self.initialised if other != place]
+
+
+def _initialised(host: HostFacts, directories: Iterable[str]) -> list[DataPlace]:
+    marks = host.existing(PathStatus(f"{directory}/mysql") for directory in directories)
+    return [DataPlace(host.name, mark.path.removesuffix("/mysql")) for mark in marks if mark.kind == "directory"]
 
 
 def directories_of(app: App) -> list[str]:

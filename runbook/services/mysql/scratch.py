@@ -5,12 +5,15 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from runbook.concurrency import poll
 from runbook.errors import NotReady, StepFailed
+from runbook.facts import Found
+from runbook.facts.containers import ContainerLog, InspectedContainer
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.streams import read_stream, serving
+from runbook.remote.ssh.streams import serving
 from runbook.secrets import Secret, mask
 from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
@@ -39,9 +42,6 @@ docker run -d --name {name} --label {label} --net none --memory {memory:.0f}m --
   -e MYSQL_ROOT_PASSWORD {image} mysqld --event-scheduler=OFF || exit 1
 cat >/dev/null
 """
-STATE = f"""\
-docker inspect --type container -f '{{{{.State.Running}}}}' {NAME} && docker logs --tail 5 {NAME} 2>&1
-"""
 
 
 def serve_script(site: Site, password: Secret) -> str:
@@ -62,7 +62,9 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
     session = hosts.session(host)
     server = ContainedServer(session, NAME, _PORT, Account("root", password))
     with serving(session, serve_script(hosts.site, password), f"run {NAME}"):
-        if problem := poll(lambda: _problem(server), until=lambda text: not text, seconds=START_TIMEOUT, interval=1):
+        if problem := poll(
+            partial(_problem, server, hosts, host), until=lambda text: not text, seconds=START_TIMEOUT, interval=1
+        ):
             raise NotReady(f"{NAME} does not answer: {problem}", "check the load and the memory of the host")
         free = server.free_bytes(DATA)
         if free < room:
@@ -71,17 +73,16 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
         yield server
 
 
-def _problem(server: ContainedServer) -> str:
+def _problem(server: ContainedServer, hosts: Hosts, name: str) -> str:
     """Return why the server does not answer yet; empty if it does. Raises NotReady if its container has ended."""
     try:
         server.ping()
     except StepFailed as error:
-        running, _, log = _output(server, STATE).partition("\n")
-        if running != "true":
+        host = hosts.reading(name)
+        container = host.value(InspectedContainer(NAME))
+        if container is None or not container.is_running:
+            last = host[ContainerLog(NAME, 5)]
+            log = "\n".join(last.value.lines) if isinstance(last, Found) else ""
             raise NotReady(f"{NAME} has ended:\n{mask(log)}", "check the memory and the disk of the host") from error
         return error.message
     return ""
-
-
-def _output(server: ContainedServer, script: str) -> str:
-    return b"".join(read_stream(server.session, script, f"examine {NAME}")).decode(errors="replace").strip()

@@ -28,10 +28,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from runbook.errors import ParameterError, ServiceError
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import Listing, PathStatus
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.marathon.apps import App, docker_of, tied_to
 from runbook.services.marathon.client import Marathon
@@ -139,7 +140,10 @@ class DataDirectory(Directory):
     given it to the user that runs the server."""
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return None if facts(state)["kind"] == "directory" else super().plan(state, pending)
+        present = host_of(state).value(PathStatus(self.path))
+        if present is not None and present.kind == "directory":
+            return None
+        return super().plan(state, pending)
 
 
 def preparation(site: Site) -> tuple[Step, ...]:
@@ -187,11 +191,14 @@ class RetiredSecrets(Step):
         """Two shell words: the path of the file, and a glob pattern for its backups."""
         return f"{quote(self.path)} {state_path('backup')}/*{quote(self.path)}"
 
-    def probe(self) -> str:
-        return f'for f in {self._copies}; do [ ! -f "$f" ] || printf \'present=%s\\n\' "$f"; done\n'
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (PathStatus(self.path), Listing(state_path("backup")))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = values(state, "present")
+        host = host_of(state)
+        backups = [record.path + self.path for record in host.value(Listing(state_path("backup"))) or ()]
+        present = [file.path for file in host.existing(map(PathStatus, [self.path, *backups])) if file.kind == "file"]
         if not present:
             return None
         return Change(f"remove {plural(len(present), 'file')}", "".join(f"-{path}\n" for path in present))

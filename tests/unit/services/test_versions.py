@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 from docker_payloads import answer
-from local_host import PRESENT
+from local_host import PRESENT, LocalHost
 from registry_site import site as registry_site
 
 from docs import versions as documentation
@@ -567,11 +567,8 @@ def test_the_data_of_mysql_names_its_version(
     (tmp_path / "#innodb_redo").mkdir()
     for name, text in files.items():
         (tmp_path / name).write_bytes(bytes(16) + text.encode().ljust(496, b"\0"))
-    variables = {"d": str(tmp_path), "image": "sha256:1"}
-    image = "echo MYSQL_ROOT_PASSWORD=heron; echo MYSQL_VERSION=8.4.3-1.el9"
-    output = answer(tmp_path, shell, data_version.PROBE, variables, docker=image).stdout
-    assert (data_version.of_data(output), data_version.of_environment(output)) == (release, (MYSQL, "8.4.3"))
-    assert "heron" not in output
+    assert data_version.of_data(LocalHost(shell, tmp_path).facts(), str(tmp_path)) == release
+    assert data_version.of_environment({"MYSQL_VERSION": "8.4.3-1.el9"}) == (MYSQL, "8.4.3")
 
 
 @pytest.mark.parametrize(

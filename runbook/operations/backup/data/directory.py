@@ -1,4 +1,4 @@
-"""A data directory on its host: the scripts that examine, pack, unpack and switch it.
+"""A data directory on its host: its state, and the scripts that pack, unpack and switch it.
 
 A restore unpacks into `PATH.runbook-restoring`. From before its first switch until after its last, each of its
 directories has the file `PATH.runbook-switching` beside it.
@@ -13,11 +13,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
+from runbook.facts.containers import running_containers
+from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.files import PathStatus, RealPath
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
 from runbook.remote.engine.step import check_path
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import INSPECT_EACH
-from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.remote.ssh.streams import read_stream
 from runbook.services.mysql.host import overlap
@@ -35,23 +37,6 @@ _TRAILER = 1 << 14
 """Bytes after an archive that have the warnings of tar, filled up with zeros."""
 _XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for pattern in ATTRIBUTES)])
 
-_EXAMINE = """\
-d=$(readlink -m {directory}) || exit 1
-printf 'resolved=%s\\n' "$d"
-if [ -d "$d" ]; then echo kind=directory; elif [ -e "$d" ]; then echo kind=other; else echo kind=absent; fi
-if [ -e "$d{mark}" ]; then echo marked=yes; else echo marked=no; fi
-if [ -e "$d{staged}" ]; then echo staged=yes; else echo staged=no; fi
-p=$d; until [ -e "$p" ]; do p=$(dirname "$p"); done
-printf 'disk=%s\\n' "$(stat -c %m "$p")"
-df -Pk "$p" | awk 'END {{ print "free=" $4 }}'
-"""
-MOUNTS = f"""{INSPECT_EACH}\
-command -v docker >/dev/null || exit 0
-ids=$(timeout 30 docker ps -q) || exit 1
-inspect_each '{{{{range .Mounts}}}}{{{{if .RW}}}}{{{{println .Source}}}}{{{{end}}}}{{{{end}}}}' $ids |
-  while IFS= read -r m; do [ -z "$m" ] || printf 'mount=%s\\n' "$(readlink -m "$m")"; done
-"""
-"""The sh text that prints the paths to which running containers may write."""
 # By default, headers have the time of access and tar's process id, as do the sparse formats after 0.0: an unchanged
 # directory would be stored again. tar 1.26 reads holes to find them, and prints nothing meanwhile, hence the beats.
 # Status 1 means that files changed, shrank or vanished while they were read. The mildest warnings come last.
@@ -109,6 +94,21 @@ sync
 """
 
 
+@dataclass(frozen=True)
+class DirectoryState:
+    """A data directory on its host.
+
+    resolved: its real path. kind: `directory`, `other` or `absent`. marked: a restore has begun to switch it.
+    staged: a restore has unpacked beside it.
+    """
+
+    resolved: str
+    kind: str
+    marked: bool
+    staged: bool
+    disk: DiskSpace
+
+
 @dataclass(frozen=True, order=True)
 class AppDirectory:
     """A directory on the host with this name, to which apps write. Methods with `hosts` raise like `read_stream`."""
@@ -138,14 +138,6 @@ class AppDirectory:
         """Return whether `other` is this directory, or lies below it."""
         return self.host == other.host and PurePosixPath(other.path).is_relative_to(self.path)
 
-    def examine_script(self) -> str:
-        """Return the sh text that prints `resolved`, `kind`, `marked`, `staged`, `disk`, and `free` in KiB."""
-        return _EXAMINE.format(directory=quote(self.path), mark=_MARK, staged=_STAGED)
-
-    def usage_script(self) -> str:
-        """Return the sh text that prints the KiB that it takes."""
-        return f"du -sk {quote(self.path)} | awk '{{ print \"used=\" $1 }}'\n"
-
     def archive_script(self) -> str:
         """Return the sh text that prints its archive, and then the warnings."""
         return _ARCHIVE.format(directory=quote(self.path), xattrs=_XATTRS, trailer=_TRAILER)
@@ -167,14 +159,23 @@ class AppDirectory:
         """Return the sh text that notes that all directories are switched."""
         return f"cat >/dev/null\nrm -f {quote(self.path + _MARK)}\n"
 
-    def ask(self, hosts: Hosts, script: str, silence: float = 60) -> str:
-        """Return the output of a read-only script on its host."""
-        chunks = read_stream(hosts.session(self.host), script, f"examine {self.path}", silence=silence)
-        return b"".join(chunks).decode(errors="replace")
+    def examine(self, hosts: Hosts) -> DirectoryState:
+        """Return what is at the path now. Raises FactUnknown."""
+        host = hosts.reading(self.host)
+        resolved = host.need(RealPath(self.path))
+        paths = [PathStatus(resolved + suffix) for suffix in ("", _MARK, _STAGED)]
+        host.load([*paths, Disk(resolved)])
+        present, mark, staged = map(host.value, paths)
+        kind = "absent"
+        if present is not None:
+            kind = "directory" if present.kind == "directory" else "other"
+        return DirectoryState(resolved, kind, mark is not None, staged is not None, host.need(Disk(resolved)))
 
-    def examine(self, hosts: Hosts) -> Facts:
-        """Return the facts of `examine_script`."""
-        return facts(self.ask(hosts, self.examine_script()))
+    def mounts(self, hosts: Hosts) -> list[str]:
+        """Return the real paths to which the running containers of its host may write. Raises FactUnknown."""
+        host = hosts.reading(self.host)
+        containers = host.existing((running_containers(host) or {}).values())
+        return host.existing(RealPath(path) for container in containers for path in container.writable_paths)
 
     def archive(self, hosts: Hosts, warnings: list[str]) -> Iterator[bytes]:
         """Yield its archive. Then add to `warnings` the files that tar padded, missed, or found changing."""

@@ -15,7 +15,8 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import BackupError, HostUnreachable, StepFailed
-from runbook.operations.backup.data.directory import MOUNTS, AppDirectory, objection_to
+from runbook.facts.contents import DiskUsage
+from runbook.operations.backup.data.directory import AppDirectory, DirectoryState, objection_to
 from runbook.operations.backup.data.saving import DataSurvey
 from runbook.operations.backup.data.summary import TreeSummary
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -24,9 +25,7 @@ from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import Facts, facts
-from runbook.remote.ssh.streams import SILENCE, write_stream
+from runbook.remote.ssh.streams import write_stream
 from runbook.services.marathon.apps import without_ended
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.host import overlap
@@ -49,8 +48,8 @@ class DataTarget:
 
     directory: AppDirectory
     entry: str
-    state: Facts
-    covers: dict[AppDirectory, Facts]
+    state: DirectoryState
+    covers: dict[AppDirectory, DirectoryState]
     apps: set[str]
 
 
@@ -99,12 +98,12 @@ class DataPart(RestorablePart):
                 differences.append(difference)
                 replaced.append(target)
                 rows.append((directory.host, directory.path, ", ".join(sorted(target.apps)), difference.summary))
-            elif target.state["marked"] == "yes":
+            elif target.state.marked:
                 differences.append(Difference(directory.host, directory.item, _FINISH, overwrites=False))
                 switched.append(target)
-            elif target.state["staged"] == "yes":
+            elif target.state.staged:
                 notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
-        if any(target.state["kind"] != "absent" for target in replaced):
+        if any(target.state.kind != "absent" for target in replaced):
             notes.append("no backup undoes a restore of data: stop the app and move DIRECTORY.before-restore-TIME back")
         question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
         table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
@@ -125,7 +124,7 @@ class DataPart(RestorablePart):
         errors: dict[str, HostUnreachable] = {}
         for directory in self._saved(backup):
             try:
-                if directory.host not in errors and directory.examine(self.hosts)["marked"] == "yes":
+                if directory.host not in errors and directory.examine(self.hosts).marked:
                     marked.append(directory.item)
             except HostUnreachable as error:
                 errors[directory.host] = error
@@ -171,7 +170,7 @@ class DataPart(RestorablePart):
     def _require_in_place(self, target: DataTarget) -> None:
         """Raise BackupError if a path now leads out of the directory that the gate named."""
         for directory in target.covers:
-            resolved = AppDirectory(directory.host, directory.examine(self.hosts)["resolved"])
+            resolved = AppDirectory(directory.host, directory.examine(self.hosts).resolved)
             if not target.directory.contains(resolved):
                 message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
                 raise BackupError(message, "restore again: the plan then names that directory")
@@ -208,8 +207,8 @@ class DataPart(RestorablePart):
                 )
                 raise HostUnreachable(f"{directory} cannot be restored: {error.message}", hint) from error
         targets: list[DataTarget] = []
-        for directory, state in sorted(states.items(), key=lambda item: item[1]["resolved"]):  # parents first
-            resolved = AppDirectory(directory.host, state["resolved"])
+        for directory, state in sorted(states.items(), key=lambda item: item[1].resolved):  # parents first
+            resolved = AppDirectory(directory.host, state.resolved)
             if objection := objection_to(self.site, resolved.path):
                 raise BackupError(f"{resolved} is not restored: {objection}", f"unpack {directory.entry} by hand")
             if outer := next((target for target in targets if target.directory.contains(resolved)), None):
@@ -237,9 +236,9 @@ class DataPart(RestorablePart):
             diff = before_after({directory.path: (current, str(saved))})
             return Difference(directory.host, directory.item, summary, diff, overwrites=False)
 
-        if target.state["kind"] == "absent":
+        if target.state.kind == "absent":
             return difference(ABSENT, "create")
-        if target.state["kind"] == "other":
+        if target.state.kind == "other":
             return difference("no directory")
         try:
             current = directory.summary(self.hosts)
@@ -269,7 +268,7 @@ class DataPart(RestorablePart):
             if active := [app["id"] for app in apps if app["instances"] or without_ended(app.get("tasks"))]:
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
-            mounts = values(directory.ask(self.hosts, MOUNTS), "mount")
+            mounts = directory.mounts(self.hosts)
             if used := [mount for mount in mounts if overlap(mount, directory.path)]:
                 return CheckOutcome(False, f"a running container has {used[0]}", hint="stop it", final=True)
             return CheckOutcome(True, f"no task of {', '.join(names)}, and no container with the directory")
@@ -280,17 +279,16 @@ class DataPart(RestorablePart):
         """Check that it can be moved, and that its disk has room for all directories that are unpacked there."""
         host = target.directory.host
         for state in target.covers.values():
-            if target.directory.contains(AppDirectory(host, state["disk"])):
-                text = f"{state['disk']} is a mount point, which cannot be moved aside"
+            if target.directory.contains(AppDirectory(host, state.disk.mount)):
+                text = f"{state.disk.mount} is a mount point, which cannot be moved aside"
                 return CheckOutcome(False, text, hint="unpack its archive by hand (runbook backup extract)", final=True)
-        needed, free = 0, int(target.directory.examine(self.hosts)["free"]) * 1024
+        needed, free = 0, target.directory.examine(self.hosts).disk.available
         for other in plan.replaced:
-            if (other.directory.host, other.state["disk"]) != (host, target.state["disk"]):
+            if (other.directory.host, other.state.disk.mount) != (host, target.state.disk.mount):
                 continue
             needed += backup.entry(other.entry).size
-            if other.state["staged"] == "yes":  # what an interrupted restore has unpacked is removed
-                staged = other.directory.staged
-                free += int(facts(staged.ask(self.hosts, staged.usage_script(), SILENCE))["used"]) * 1024
+            if other.state.staged:  # what an interrupted restore has unpacked is removed
+                free += self.hosts.reading(host).need(DiskUsage(other.directory.staged.path))
         return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)
 
 

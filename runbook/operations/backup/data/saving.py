@@ -139,12 +139,12 @@ class DataSurvey:
                 self._unreachable[directory.host] = error.message
             self.lacks[directory.item] = error.message
             return None
-        if state["marked"] == "yes":
+        if state.marked:
             self._marked.add(directory)
-            if state["kind"] != "directory":
+            if state.kind != "directory":
                 self.lacks[directory.item] = "an interrupted restore has not put it in place"
                 return None
-        return state["kind"]
+        return state.kind
 
 
 def _running(apps: Iterable[App | None]) -> set[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import struct
@@ -60,9 +61,9 @@ def app(directory: Path, apps: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.fixture
 def part(fleet: Fleet, server: SshServer, app: dict[str, Any]) -> Iterator[DataPart]:
-    for name in ("docker", "sync"):
-        server.program(name, "")
-        fleet["node2"].program(name, "")
+    for name, text in {"docker": "echo 'CONTAINER ID'", "sync": ""}.items():
+        server.program(name, text)
+        fleet["node2"].program(name, text)
     with fleet.hosts() as hosts:
         yield DataPart(hosts, BackupSelection(data=("/wiki",)))
 
@@ -110,7 +111,8 @@ def test_restore_is_refused_while_the_app_runs(
 def test_restore_is_refused_while_a_container_has_the_directory(
     part: DataPart, backup: Backup, directory: Path, server: SshServer, mount: str
 ) -> None:
-    server.program("docker", f'if [ "$1" = ps ]; then echo 1; else echo "{directory}/{mount}"; fi')
+    inspected = json.dumps([{"Id": "1", "Mounts": [{"Source": f"{directory}/{mount}", "RW": True}]}])
+    server.program("docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo '{inspected}'; fi")
     with pytest.raises(CheckFailed, match="a running container has"):
         restored(part, backup)
 
@@ -380,7 +382,7 @@ def test_directories_of_one_disk_need_room_together(
     app["container"]["volumes"].append({"hostPath": str(shutil.copytree(directory, f"{directory}2", symlinks=True))})
     backup = saved(part, tmp_path / "store")
     shutil.rmtree(directory.parent)
-    server.program("df", "echo disk 9 9 4000")
+    server.program("df", "echo; echo xfs 9 9 4096000 9 9 /")
     with pytest.raises(CheckFailed, match=r"5\.\d MB needed"):
         restored(part, backup)
 
@@ -409,7 +411,7 @@ def test_scratch_server_is_removed_after_a_failure(
         (run) echo "$*" > ~/container; echo id;;
         (ps) [ ! -e ~/container ] || echo id;;
         (rm) mv ~/container ~/removed;;
-        (inspect) echo false;;
+        (inspect) echo '[{{"Id": "id", "State": {{"Running": false}}}}]';;
         (exec) {answer};;
         esac""",
     )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
@@ -14,7 +13,6 @@ from marathon_answers import task
 from mysql_site import CONTAINER, site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, LoginRefused, NotFound, NotReady, RunbookError
-from runbook.remote.hosts import Output
 from runbook.services.marathon.tables import tasks_table
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow, agreement, earlier_proof, outlived, placed
@@ -101,8 +99,8 @@ OF_MESOS = {"Memory": 1 << 30, "MemorySwap": -1, "CpuShares": 512, "NetworkMode"
 
 def unrequested(app: dict[str, Any] = APP, networks: tuple[str, ...] = ("bridge",), **options: Any) -> Any:
     host = CONTAINERS["paused"]["HostConfig"] | OF_MESOS | options
-    text = f"host={json.dumps(host)}\nnetworks={json.dumps(dict.fromkeys(networks))}\n"
-    return dict(checks.unrequested_options(Output(text, "", 0), app))
+    inspected = {"HostConfig": host, "NetworkSettings": {"Networks": dict.fromkeys(networks)}}
+    return dict(checks.unrequested_options(inspected, app))
 
 
 def test_container_that_mesos_started_has_no_drift() -> None:
@@ -130,11 +128,6 @@ def test_privileged_container_is_drift_unless_the_app_requests_it() -> None:
     docker = APP["container"]["docker"] | {"privileged": True, "parameters": [{"key": "cap-add", "value": "SYS_NICE"}]}
     app = APP | {"container": APP["container"] | {"docker": docker}}
     assert unrequested(app, Privileged=True, CapAdd=["SYS_NICE"]) == {}
-
-
-def test_question_for_options_returns_no_environment() -> None:
-    question = checks.options_question("abc")
-    assert not [text for text in (".Config", "{{json .}}", "Env") if text in question]
 
 
 # whether clients agree

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 from fake_marathon import FakeMarathon, marathon_site, parameters
+from model_host import ModelHost, on_models
 from opening import opener
 
 from runbook.errors import CheckFailed, GateRefused, HostUnreachable
+from runbook.facts import Unknown
 from runbook.records import journal
 from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.client import Masters
@@ -55,13 +56,14 @@ class Cluster:
         with Hosts.of(site) as hosts:
             return DeployedMySql(site, mysql_app(site), hosts).run(Mode.APPLY, Approval(yes)).results[0].status
 
-    def run(self, host: str, script: str) -> Output:
+    def model(self, host: str) -> ModelHost | Unknown:
         root = self.root / host
         if not root.exists():
-            return Output(error=HostUnreachable(f"{host}: no route"))
-        command = ["sh", "-c", script.replace("/opt/", f"{root}/opt/")]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        return Output(done.stdout.replace(str(root), ""), done.stderr, done.returncode)
+            return Unknown("no route", HostUnreachable(f"{host}: no route"))
+        model = ModelHost()
+        for directory in root.rglob("*"):
+            model.mkdir(f"/{directory.relative_to(root)}")
+        return model
 
     def data_host(self, site: Site) -> DataHost:
         has_data = (self.root / data_host(site).name / site.mysql.volume[1:] / "mysql").exists()
@@ -83,7 +85,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster
         put = marathon.put
         monkeypatch.setattr(marathon, "put", lambda app: put({**app, "healthChecks": []}))  # tasks need no results
         marathon.put(mysql_app(cluster.site()))
-        monkeypatch.setattr(Hosts, "run", lambda hosts, script: {h.name: cluster.run(h.name, script) for h in hosts})
+        on_models(monkeypatch, cluster.model)
         monkeypatch.setattr(DataHost, "ask", lambda hosts: cluster.data_host(hosts.site))
         monkeypatch.setattr(prerequisites, "slaves_of", lambda site: None)
         monkeypatch.setattr(prerequisites, "slave_states", lambda site, hosts: {})

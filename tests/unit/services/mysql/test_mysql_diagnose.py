@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import os
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
 import pytest
-from docker_payloads import answer
-from local_host import PRESENT
+from local_host import PRESENT, LocalHost, write_program
+from model_host import ModelHost, on_models
 from mysql_site import CONTAINER, PASSWORD, ROOT_PASSWORD, site
 
 from runbook.errors import ConnectionCut, EndpointUnreachable, LoginRefused, NotFound, NotReady, RunbookError
+from runbook.facts.containers import ContainerLog
+from runbook.facts.logs import LogLines
 from runbook.findings import Finding, Severity
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.services.mysql import diagnose
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.diagnose import ended_containers, exposed_passwords, of_error, of_log
@@ -164,7 +167,7 @@ def test_container_from_before_a_change_of_the_app_is_ignored(
 
     monkeypatch.setattr(diagnose, "configured_at", configured_at)
     monkeypatch.setattr(DataHost, "ask", lambda hosts: DataHost(containers=(ENDED,)))
-    monkeypatch.setattr(Hosts, "run", lambda self, script: {host.name: Output("", "", 0) for host in self})
+    on_models(monkeypatch, lambda name: ModelHost(given={ContainerLog: LogLines(())}))
     assert len(ended_containers(Hosts.of(site()))) == count
 
 
@@ -182,19 +185,14 @@ def test_files_and_containers_that_expose_a_password_are_found(
     updates.parent.mkdir(parents=True)
     updates.write_bytes(f"\0\1MYSQL_PASSWORD={PASSWORD}\0".encode())
     (updates.parent / "task.info").write_bytes(b"MYSQL_USER=test")
-    docker = f'case $1 in (ps) echo aaa bbb;; (inspect) echo "$2: {ROOT_PASSWORD}" | grep -v bbb;; esac'
-    outputs = []
-
-    def run(self: Hosts, script: str, deadline: float) -> dict[str, Output]:
-        outputs.append(answer(tmp_path, shell, script, {"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"}, docker=docker))
-        return {host.name: outputs[-1] for host in self}
-
-    monkeypatch.setattr(
-        "runbook.services.mesos.flags.DaemonDirectories.run",
-        lambda _, hosts, script, deadline: run(hosts, script(str(tmp_path / "mesos")), deadline),
-    )
+    inspected = [{"Id": "aaa", "Config": {"Env": [f"X={ROOT_PASSWORD}"]}}, {"Id": "bbb", "Config": {}}]
+    listed = "echo 'CONTAINER ID'; echo 'aaa||||||'; echo 'bbb||||||'"
+    docker = f"case $1 in (ps) {listed};; (inspect) echo '{json.dumps(inspected)}';; esac"
+    write_program(tmp_path / "bin", "docker", docker)
+    host = LocalHost(shell, tmp_path, environment={"PATH": f"{tmp_path}/bin:{os.environ['PATH']}"})
+    monkeypatch.setattr(Hosts, "reading", lambda hosts, name: host.facts())
+    monkeypatch.setattr("runbook.services.mesos.flags.DaemonDirectories.on", lambda *_: (str(tmp_path / "mesos"),))
     assert len(exposed_passwords(Hosts.of(parameters))) == 0  # before 6.1
-    assert outputs == [Output("", "", 0)]
     files = Path(secrets_directory(parameters))
     files.mkdir(parents=True)
     (files / "MYSQL_ROOT_PASSWORD").write_text(f"{ROOT_PASSWORD}\n")
@@ -202,7 +200,10 @@ def test_files_and_containers_that_expose_a_password_are_found(
     found = exposed_passwords(Hosts.of(parameters))
     assert [finding.evidence for finding in found] == [f"file {updates}", "docker inspect aaa"]
     assert all("ALTER USER" in finding.hint for finding in found)
-    assert "heron" not in f"{found} {outputs}"
+    assert "heron" not in str(found)
+
+    write_program(tmp_path / "bin", "docker", "echo 'out of luck' >&2; exit 1")
+    assert [finding.severity for finding in exposed_passwords(Hosts.of(parameters))] == [Severity.UNKNOWN]
 
 
 @pytest.mark.parametrize(

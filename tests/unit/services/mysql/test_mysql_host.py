@@ -1,47 +1,62 @@
-"""The state of the data's host. The probe runs in shells of this machine, with a `docker` that prints known answers."""
+"""The state of the data's host."""
 
 from __future__ import annotations
 
-from pathlib import Path
+from typing import Any
 
 import pytest
-from docker_payloads import answer
-from local_host import PRESENT
+from model_host import ModelHost, on_models
 from mysql_site import site
 
 from runbook.errors import HostUnreachable, NotFound
-from runbook.remote.hosts import Output
-from runbook.services.mysql.host import DataHost, MySqlContainer, probe
+from runbook.facts import Unknown
+from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer, ListedContainer
+from runbook.facts.files import Listing
+from runbook.facts.images import ImageDetails, InspectedImage
+from runbook.remote.hosts import Hosts
+from runbook.services.mysql.host import DataHost, MySqlContainer
 
-RUNNING = """\
-container=771b0ba79c3d0000 true 0 false 2016-08-03T07:32:16.123456789Z 0001-01-01T00:00:00Z mysql:5.7.13 /mesos-S4.fd
-port=3306/tcp 8290
-volume=/opt/mysql
-volume=/var/lib/mesos/slaves/S4
-volume=
-env=MESOS_TASK_ID=mysql.1
-env=MARATHON_APP_ID=/mysql
-"""
-ENDED = """\
-container=3fcc29f529280000 false 137 true 2016-08-03T07:30:00.5Z 2016-08-03T07:31:00.5Z mysql:5.7.13 /mesos-S4.fc
-port=3306/tcp 8291
-volume=/opt/mysql
-env=MESOS_TASK_ID=mysql.0
-env=MARATHON_APP_ID=/mysql
-"""
-BY_HAND = """\
-container=aaaa29f529280000 true 0 false 2016-08-03T07:30:00.5Z 0001-01-01T00:00:00Z mysql:5.7.13 /by-hand
-volume=/opt
-"""
-HEAD = "docker=yes\nimage=sha256:1\ndirectory=initialised\ndatabase=yes\n"
+NEVER = "0001-01-01T00:00:00Z"
 
 
-def read(text: str) -> DataHost:
-    return DataHost.read(Output(text, "", 0))
+def container(id: str, name: str, volumes: list[str], port: int = 0, task: str = "", **state: Any) -> dict[str, Any]:
+    usual = {"Running": True, "ExitCode": 0, "OOMKilled": False, "StartedAt": "2016-08-03T07:30:00.5Z"}
+    variables = [f"MESOS_TASK_ID={task}", "MARATHON_APP_ID=/mysql", "MYSQL_ROOT_PASSWORD=heron-under-ice"]
+    return {
+        "Id": id,
+        "Name": f"/{name}",
+        "State": usual | {"FinishedAt": NEVER} | state,
+        "Config": {"Image": "mysql:5.7.13", "Env": variables if task else None},
+        "HostConfig": {"PortBindings": {"3306/tcp": [{"HostPort": str(port)}]} if port else None},
+        "Mounts": [{"Source": path, "RW": True} for path in volumes],
+    }
+
+
+VOLUMES = ["/opt/mysql", "/var/lib/mesos/slaves/S4", ""]
+RUNNING = container(
+    "771b0ba79c3d0000", "mesos-S4.fd", VOLUMES, 8290, "mysql.1", StartedAt="2016-08-03T07:32:16.123456789Z"
+)
+KILLED = {"Running": False, "ExitCode": 137, "OOMKilled": True, "FinishedAt": "2016-08-03T07:31:00.5Z"}
+ENDED = container("3fcc29f529280000", "mesos-S4.fc", ["/opt/mysql"], 8291, "mysql.0", **KILLED)
+BY_HAND = container("aaaa29f529280000", "by-hand", ["/opt"])
+
+
+def model(*containers: dict[str, Any], removed: tuple[str, ...] = ()) -> ModelHost:
+    details = {inspected["Id"]: ContainerDetails(inspected) for inspected in containers}
+    given = {
+        AllContainers: tuple(ListedContainer(id, *[""] * 6) for id in (*details, *removed)),
+        InspectedContainer: lambda fact: details.get(fact.id),
+        InspectedImage: ImageDetails({"Config": {}}),
+    }
+    return ModelHost(given=given).mkdir("/opt/mysql/mysql").mkdir(f"/opt/mysql/{site().mysql.database}")
+
+
+def read(*containers: dict[str, Any]) -> DataHost:
+    return DataHost.read(site(), model(*containers).facts())
 
 
 def test_containers_are_read_with_their_tasks() -> None:
-    host = read(HEAD + ENDED + RUNNING + BY_HAND)
+    host = read(ENDED, RUNNING, BY_HAND)
     assert (host.docker, host.image, host.directory, host.database) == (True, True, "initialised", True)
     newest, oldest = host.of_app(site())
     assert newest == MySqlContainer(
@@ -66,61 +81,39 @@ def test_containers_are_read_with_their_tasks() -> None:
 
 
 def test_running_containers_on_a_directory_are_found() -> None:
-    host = read(HEAD + RUNNING + ENDED + BY_HAND)
+    host = read(RUNNING, ENDED, BY_HAND)
     assert [container.name for container in host.on_directory("/opt/mysql")] == ["mesos-S4.fd", "by-hand"]
     assert [container.name for container in host.on_directory("/opt/my")] == ["by-hand"]
 
 
 def test_read_only_and_temporary_volumes_do_not_count() -> None:
     """Docker 20.10.24, of `-v /:/rootfs:ro -v /a:/d:rw,z --mount type=bind,source=/b,target=/m --mount
-    type=bind,source=/c,target=/r,readonly --mount type=tmpfs,target=/t`, prints /a, /b and an empty directory."""
-    assert "{{range .Mounts}}{{if .RW}}volume={{.Source}}\n{{end}}{{end}}" in probe(site())
-    host = read(HEAD + BY_HAND.replace("volume=/opt\n", "volume=/a\nvolume=/b\nvolume=\n"))
+    type=bind,source=/c,target=/r,readonly --mount type=tmpfs,target=/t`, has /a, /b and an empty one writable."""
+    mounts = {"/": False, "/a": True, "/b": True, "/c": False, "": True}
+    host = read(BY_HAND | {"Mounts": [{"Source": path, "RW": writable} for path, writable in mounts.items()]})
     assert [container.volumes for container in host.containers] == [("/a", "/b")]
     assert host.on_directory("/opt/mysql") == ()
 
 
-def test_missing_answers_are_a_problem() -> None:
-    assert str(DataHost.read(Output(error=HostUnreachable("no route to node2"))).problem) == "no route to node2"
-    assert read("docker=yes\n").problem is not None
-    assert read(HEAD + "container=only three words\n").problem is not None
+def test_missing_answers_are_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
+    on_models(monkeypatch, lambda name: Unknown("no route", HostUnreachable("no route to node2")))
+    assert str(DataHost.ask(Hosts.of(site())).problem) == "no route to node2"
+    for kind in (Listing, InspectedContainer, InspectedImage):
+        host = model(RUNNING)
+        host.given[kind] = Unknown("out of luck")
+        on_models(monkeypatch, lambda name, host=host: host)
+        assert "out of luck" in str(DataHost.ask(Hosts.of(site())).problem)
 
 
-DOCKER = """\
-case "$1 $2" in
-  ("version ") exit 0;;
-  ("inspect --type") case $3 in
-    (image) echo sha256:1;;
-    (container) shift 5; for id; do case $id in (771b*) printf '%s' "$RUNNING";; (*) exit 1;; esac; done;;
-  esac;;
-  ("ps -aq") printf '%s\\n' $IDS;;
-esac"""
-
-
-@pytest.mark.parametrize("ids", ["771b0ba79c3d0000", "771b0ba79c3d0000 removed-meanwhile"])
-@pytest.mark.parametrize("shell", PRESENT)
-def test_no_password_leaves_the_host(tmp_path: Path, shell: str, ids: str) -> None:
-    (tmp_path / "data" / "mysql").mkdir(parents=True)
-    passwords = "env=MYSQL_ROOT_PASSWORD=heron-under-ice\nenv=MYSQL_PASSWORD=otter-over-sand\n"
-    script = probe(site()).replace("/opt/mysql", f"{tmp_path}/data")
-    output = answer(tmp_path, shell, script, {"IDS": ids, "RUNNING": RUNNING + passwords}, docker=DOCKER)
-    assert output.ok
-    assert "heron" not in output.stdout
-    assert "otter" not in output.stdout
-    host = DataHost.read(output)
-    assert (host.docker, host.image, host.directory, host.database) == (True, True, "initialised", False)
+def test_no_password_is_shown_and_a_removed_container_is_left_out() -> None:
+    host = DataHost.read(site(), model(RUNNING, removed=("removed-meanwhile",)).facts())
     assert [container.task for container in host.containers] == ["mysql.1"]
+    assert "heron" not in repr(host)
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_directory_is_read_on_a_host_without_docker(tmp_path: Path, shell: str) -> None:
-    script = probe(site()).replace("/opt/mysql", f"{tmp_path}/data")
-
-    def directory() -> DataHost:
-        return DataHost.read(answer(tmp_path, shell, script, docker="exit 127"))
-
-    assert directory() == DataHost(directory="absent")
-    (tmp_path / "data").mkdir()
-    assert directory().directory == "empty"
-    (tmp_path / "data" / "x").touch()
-    assert directory().directory == "foreign"
+@pytest.mark.parametrize("docker", [None, Unknown("Cannot connect to the Docker daemon")])
+def test_directory_is_read_on_a_host_without_docker(docker: Unknown | None) -> None:
+    host = ModelHost(given={AllContainers: docker})
+    assert DataHost.read(site(), host.facts()) == DataHost(directory="absent")
+    assert DataHost.read(site(), host.mkdir("/opt/mysql").facts()).directory == "empty"
+    assert DataHost.read(site(), host.write("/opt/mysql/x", "").facts()).directory == "foreign"
