@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from runbook.facts.files import PathStatus
 from runbook.facts.host import HostFacts
+from runbook.facts.logs import MatchingLines
 from runbook.facts.processes import Process, ProcessDetails, Processes
 from runbook.facts.units import NO_UNIT, Unit
 
@@ -29,6 +30,15 @@ def _is_daemon(process: ProcessDetails, names: str, word: str) -> bool:
     if "/mesos_executors.slice" in process.cgroups or "MESOS_SANDBOX" in (process.variables or {}):
         return False
     return any(re.fullmatch(word, argument, re.DOTALL) for argument in process.arguments)
+
+
+def replaced_libraries(host: HostFacts, pid: int, prefix: str) -> set[str]:
+    """Return the libraries that a process has loaded, whose names begin with `prefix`, and whose files were replaced.
+
+    Raises FactUnknown.
+    """
+    maps = host.value(MatchingLines(f"/proc/{pid}/maps", (f"/{prefix}.* [(]deleted[)]$",))) if pid else None
+    return {line.split()[-2] for line in maps.lines} if maps else set()
 
 
 def main_pid(host: HostFacts, unit: str) -> int:

@@ -51,6 +51,22 @@ count=$1; shift
 
 
 @dataclass(frozen=True)
+class JournalMatches(Journal):
+    """The last `count` texts that an extended regular expression matches, in a journal of any length."""
+
+    pattern: str = field(kw_only=True)
+
+    script = """\
+pattern=$1 count=$2; shift 2
+{ journalctl -q --no-pager "$@"; echo "status $?"; } |
+  grep -aoE -e "$pattern" -e '^status [0-9]+$' | tail -n "$((count + 1))\""""
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return (self.pattern, *super().arguments)
+
+
+@dataclass(frozen=True)
 class LogEnd(SingleFact[LogLines]):
     """The lines in the last `size` bytes of a file. The first may be cut."""
 

@@ -14,6 +14,8 @@ from IPython.display import display
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
 from runbook.events import emit
+from runbook.facts import Found, Missing
+from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.engine.step import Change, Step
@@ -22,7 +24,6 @@ from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common import logs
 from runbook.services.common.daemon.fitting import fitting
 from runbook.services.common.daemon.flags import OwnUnit
@@ -119,8 +120,8 @@ class MarathonChapter(ChapterWithApps):
         artifact = self.site.artifacts.get(marathon.artifact)
         if artifact is None or artifact.sha256 != UNKNOWN_SHA256:
             return False
-        outputs = self.members.selected().run(_VERSIONS.format(package=quote(marathon.package)))
-        return all(output.ok and facts(output.stdout).get("package") == marathon.version for output in outputs.values())
+        packages = self.members.selected().ask(InstalledPackage(marathon.package)).values()
+        return all(isinstance(package, Found) and package.value.version == marathon.version for package in packages)
 
     @section("4.1 versions", "Installed versions")
     def installed(self) -> Table:
@@ -131,11 +132,15 @@ class MarathonChapter(ChapterWithApps):
         """
         package = self.site.marathon.package
         rows = []
-        for host, output in self.members.run(_VERSIONS.format(package=quote(package))).items():
-            version = facts(output.stdout).get("package") if output.ok else None
-            if version:
-                self.versions(host, {steps.PROGRAM: version})
-            rows.append((host, version or (output.error.message if output.error else "not installed")))
+        for host, answer in self.members.ask(InstalledPackage(package)).items():
+            match answer:
+                case Found(installed):
+                    self.versions(host, {steps.PROGRAM: installed.version})
+                    rows.append((host, installed.version))
+                case Missing():
+                    rows.append((host, "not installed"))
+                case _:
+                    rows.append((host, str(answer) if answer.error else f"unknown: {answer}"))
         columns = ["host", f"package {package}"]
         return Table(pd.DataFrame(rows, columns=columns), "installed", states=(columns[1],))
 
@@ -503,9 +508,3 @@ class MarathonChapter(ChapterWithApps):
             *logs.explain(self.hosts("mesos_master"), "mesos-master", REGISTRATION),
         )
         return Findings("the framework's registration", findings)
-
-
-_VERSIONS = """\
-v=$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' {package} 2>/dev/null) || exit 0
-echo "package=$v"
-"""

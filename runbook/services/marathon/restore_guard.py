@@ -23,7 +23,6 @@ from runbook.steps.services import interrupts, starts
 UNFINISHED = "runbook-restoring"
 """The child of `marathon.zk_path` that exists while a restore has written only a part of the znodes."""
 DROP_IN = "/etc/systemd/system/marathon.service.d/runbook-restoring.conf"
-IS_BLOCKED = f"[ ! -e {DROP_IN} ] || echo restoring=yes\n"
 CLAIM = "Marathon's state is not half restored"
 HINT = "keep Marathon stopped, and run that restore again: runbook restore SITE --from DIR --only znodes"
 

@@ -9,50 +9,44 @@ Sources: the logs of 1.1.1 (tests/payloads/marathon-1.1.1); `offerLeadership` in
 
 from __future__ import annotations
 
+import re
+
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.logs import JournalMatches
+from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import unit_properties, values
-from runbook.remote.ssh.shell import quote
 
 _OFFERED = "therefore offering leadership"
 _DEFEATED = "Defeated (Leader Interface)"
 _JOINED = "Set group member ID"
 _ELECTED = "Elected (Leader Interface)"
 EVENTS = (_OFFERED, _DEFEATED, _JOINED, _ELECTED)
-
-PROBE = f"""\
-{unit_properties("marathon", started="ExecMainStartTimestamp")}
-started=$(echo "$started" | cut -s -d ' ' -f 2,3)
-if [ -n "$started" ] && systemctl is-active -q marathon; then
-  journalctl -q -o cat --no-pager --since "$started" SYSLOG_IDENTIFIER=marathon |
-    grep -aoF {" ".join(f"-e {quote(event)}" for event in EVENTS)} | tail -n 2 | sed 's/^/election=/'
-fi
-"""
-"""The sh text that prints the last events of the election since the start of the process."""
+_ANY_EVENT = re.sub("[()]", r"[\g<0>]", "|".join(EVENTS))
 
 
-def is_stalled(output: str) -> bool:
-    """Return whether the output of `PROBE` shows a stalled instance."""
-    return list(values(output, "election")) == [_DEFEATED, _JOINED]
-
-
-def journals(hosts: Hosts) -> dict[str, bool | None]:
-    """Return for each host whether its journal shows a stalled instance; None if the host does not answer."""
-    return {host: is_stalled(output.stdout) if output.ok else None for host, output in hosts.run(PROBE).items()}
+def is_stalled(host: HostFacts) -> bool:
+    """Return whether the last events of the election since Marathon's start show a stall. Raises FactUnknown."""
+    unit = host.value(Unit("marathon")) or NO_UNIT
+    started = " ".join(unit.properties.get("ExecMainStartTimestamp", "").split()[1:3])  # without weekday and zone
+    if not started or unit.active not in ("active", "reloading"):
+        return False
+    events = JournalMatches(("--since", started, "SYSLOG_IDENTIFIER=marathon"), 2, pattern=_ANY_EVENT)
+    return host.need(events).lines == (_DEFEATED, _JOINED)
 
 
 def stalled_hosts(hosts: Hosts) -> list[str]:
     """Return those of these hosts whose journal shows a stalled instance. One that does not answer is left out."""
-    return [host for host, stalled in journals(hosts).items() if stalled]
+    return [host for host, stalled in hosts.examine(is_stalled).items() if stalled is True]
 
 
 def none_stalled(hosts: Hosts) -> CheckOutcome:
     """Check that the journal of none of these hosts shows a stalled instance. All of them must answer."""
-    states = journals(hosts)
-    if stalled := [host for host, state in states.items() if state]:
+    states = hosts.examine(is_stalled)
+    if stalled := [host for host, state in states.items() if state is True]:
         text = f"Marathon on {', '.join(stalled)} has stalled, and cannot become the leader"
         return CheckOutcome(False, text, hint="restart it with chapter 4", final=True)
-    if silent := [host for host, state in states.items() if state is None]:
-        text = f"could not read Marathon's journal on {', '.join(silent)}"
-        return CheckOutcome(False, text, hint="check the SSH connection", evaluated=False)
+    if unread := {host: state for host, state in states.items() if isinstance(state, Unknown)}:
+        text = f"could not read Marathon's journal on {', '.join(unread)}: {next(iter(unread.values()))}"
+        return CheckOutcome(False, text, hint="check the SSH connection and journalctl there", evaluated=False)
     return CheckOutcome(True, "no journal shows a stalled instance of Marathon")

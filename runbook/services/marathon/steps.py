@@ -15,16 +15,19 @@ read the directory).
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.daemons import replaced_libraries
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import PathStatus
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import unit_properties
 from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import Facts, facts
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
@@ -188,16 +191,17 @@ class MarathonService(ConfiguredDaemon):
             "review that in a plan of chapter 4, and apply it or run `systemctl restart marathon` there",
         )
 
-    def probe(self) -> str:
-        return super().probe() + _LIBRARY + stalls.PROBE + restore_guard.IS_BLOCKED
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, PathStatus(restore_guard.DROP_IN))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
-        if change and starts(change) and "restoring" in facts(state):
+        host, change = host_of(state), super().plan(state, pending)
+        if change and starts(change) and host.value(PathStatus(restore_guard.DROP_IN)) is not None:
             message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
             raise StepFailed(message, restore_guard.HINT)
         if change and "restart" in change.actions:
-            self._require_same_znodes(replace(Flags.read(self.flags, state), host=self.host), pending)
+            self._require_same_znodes(replace(Flags.read(self.flags, host), host=self.host), pending)
         return change
 
     def _require_same_znodes(self, flags: Flags, pending: frozenset[str]) -> None:
@@ -207,23 +211,17 @@ class MarathonService(ConfiguredDaemon):
             if place not in pending:
                 flags.require_same_znode(name, url)
 
-    def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
+    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
-        return super()._runs_differently(present, state) | (stall if stalls.is_stalled(state) else {})
+        return super()._runs_differently(host) | (stall if stalls.is_stalled(host) else {})
 
-    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
-        reasons = super()._stale(present, state, pending)
-        if "libmesos" in present:
+    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        reasons = super()._stale(host, pending)
+        if replaced_libraries(host, self.unit_on(host).main_pid, "libmesos-"):
             reasons.append("libmesos")
         elif self.awaits_mesos:
             reasons.append("libmesos, once chapter 2 or 3 has replaced it")
         return reasons
-
-
-_LIBRARY = f"""\
-{unit_properties(PROGRAM, pid="MainPID")}
-! grep -q '/libmesos-.*(deleted)$' "/proc/${{pid:-0}}/maps" 2>/dev/null || echo libmesos=replaced
-"""
 
 
 def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> MarathonService:

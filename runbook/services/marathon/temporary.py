@@ -12,6 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook.errors import DeploymentFailed
+from runbook.facts import Missing
+from runbook.facts.system import ProgramPath
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change
@@ -68,7 +70,7 @@ def clock(site: Site, image: str) -> App:
 
 def without_nc(hosts: Hosts) -> list[str]:
     """Return the hosts that are known to lack `nc`, which a minimal CentOS does not have."""
-    return [host for host, output in hosts.run("command -v nc").items() if output.error is None and not output.ok]
+    return [host for host, path in hosts.ask(ProgramPath("nc")).items() if isinstance(path, Missing)]
 
 
 def can_run_clock(hosts: Hosts, image: str) -> bool:
