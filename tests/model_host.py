@@ -13,6 +13,7 @@ from runbook.facts import Found, HostFacts, Missing, Unknown
 from runbook.facts.fact import AnyFact, FactAnswer
 from runbook.facts.files import (
     FileDigest,
+    FileEnds,
     FileText,
     FileTree,
     HostFile,
@@ -139,6 +140,8 @@ class ModelHost:
                 return self._file(path) and self._below(path, fact.depth)
             case FileDigest(path):
                 return (file := self._file(path)) and hashlib.sha256(file.data).hexdigest()
+            case FileEnds(path):
+                return (file := self._file(path)) and (file.data[:8], file.data[-8:])
             case RealPath(path):
                 return path
             case IsShellScript():

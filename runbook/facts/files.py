@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -135,6 +136,25 @@ class FileDigest(_PathFact[str]):
             escaped = fact.path.replace("\\", "\\\\").replace("\n", "\\n")
             if escaped in digests:
                 answers[fact] = Found(digests[escaped])
+        return answers
+
+
+class FileEnds(_PathFact[tuple[bytes, bytes]]):
+    """The first and the last eight bytes of a regular file of any size, which show its format."""
+
+    script = '{ head -v -c 8 -- "$@"; echo; tail -v -c 8 -- "$@"; echo; echo "==> end"; } | base64'
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[tuple[bytes, bytes]]]:
+        output = base64.b64decode(fetched.out)
+        answers: dict[Self, FactAnswer[tuple[bytes, bytes]]] = {}
+        for fact in asked:
+            heading = re.escape(f"==> {fact.path} <==\n".encode())
+            ends = re.findall(heading + rb"(.{0,8}?)\n==> ", output, re.DOTALL)
+            if f"{fact.path}' for reading: No such file or directory" in fetched.err:
+                answers[fact] = Missing()
+            elif len(ends) == 2 and fact.path not in fetched.err:
+                answers[fact] = Found((ends[0], ends[1]))
         return answers
 
 

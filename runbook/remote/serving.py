@@ -11,9 +11,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.concurrency import run_concurrently
+from runbook.facts import Found, HostFacts
+from runbook.facts.listeners import ListeningSockets
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.presence import Presence
-from runbook.remote.probes import LISTENERS, listeners, values
+from runbook.remote.probes import values
 from runbook.remote.ssh.shell import quote
 from runbook.site import HostParameters, Site
 
@@ -47,8 +49,8 @@ class Serving:
 
 
 def script(address: str, port: int) -> str:
-    """Return the sh text that prints the answer of the host's member to `srvr`, and the ports that listen."""
-    return f"address={quote(address)} port={port} silence={SILENCE}\n{_ASK}{LISTENERS}"
+    """Return the sh text that prints the answer of the host's member to `srvr`."""
+    return f"address={quote(address)} port={port} silence={SILENCE}\n{_ASK}"
 
 
 def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
@@ -58,13 +60,14 @@ def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
 
         def ask_one(host: HostParameters) -> tuple[str, Serving]:
             outputs = hosts.only(host.name).run(script(host.address, port), DEADLINE)
-            return host.name, judge(host.name, port, outputs[host.name])
+            return host.name, judge(hosts.reading(host.name), port, outputs[host.name])
 
         return dict(run_concurrently(ask_one, members))
 
 
-def judge(host: str, port: int, output: Output) -> Serving:
-    """Return what the output of `script` shows about the member on `host`."""
+def judge(facts: HostFacts, port: int, output: Output) -> Serving:
+    """Return what the output of `script` shows about the member of a host, and if it is empty, its sockets."""
+    host = facts.name
     if not output.ok:
         hint = output.error.hint if output.error else None
         return Serving(Presence.UNKNOWN, f"{host} cannot be asked over SSH ({output.failure()})", hint)
@@ -75,9 +78,10 @@ def judge(host: str, port: int, output: Output) -> Serving:
         return Serving(Presence.ABSENT, f"{host} is not part of a quorum")
     if values(output.stdout, "hung"):
         return Serving(Presence.ABSENT, f"ZooKeeper on {host} hangs")
-    listening = listeners(output.stdout)
-    if answer or any(listener.port == port for listener in listening or ()):
-        return Serving(Presence.UNKNOWN, f"{host} listens at port {port}, but reports no mode", listens=True)
-    if listening is None:
-        return Serving(Presence.UNKNOWN, f"{host} may listen at port {port}, but reports no mode")
-    return Serving(Presence.ABSENT, f"nothing listens at port {port} of {host}")
+    if not answer:
+        sockets = facts[ListeningSockets()]
+        if not isinstance(sockets, Found):
+            return Serving(Presence.UNKNOWN, f"{host} may listen at port {port}, but reports no mode")
+        if not any((socket.protocol, socket.port) == ("tcp", port) for socket in sockets.value):
+            return Serving(Presence.ABSENT, f"nothing listens at port {port} of {host}")
+    return Serving(Presence.UNKNOWN, f"{host} listens at port {port}, but reports no mode", listens=True)

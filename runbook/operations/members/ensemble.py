@@ -213,8 +213,7 @@ class EnsembleOperation(Operation):
         return self._transition.with_role("zookeeper", members)
 
     def _running_members(self, hosts: Members) -> dict[str, RunningMember]:
-        outputs = self.on(hosts).run_checked(RunningMember.probe(self.site))
-        return {host: RunningMember.parse(output) for host, output in outputs.items()}
+        return self.on(hosts).examine_checked(lambda host: RunningMember.read(self.site, host))
 
 
 def require_reconfig(members: Mapping[str, RunningMember]) -> None:

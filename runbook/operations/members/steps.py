@@ -18,6 +18,7 @@ from runbook.services.mesos.steps import QUORUM_FILE, replicated_log
 from runbook.services.zookeeper import boot
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.member import entries
 from runbook.site import Site
 from runbook.steps import Absent, Command, Service
 
@@ -83,7 +84,7 @@ def _set_aside(path: str, record: str) -> Step:
 
 def require_empty(hosts: Hosts, directory: str) -> None:
     """Raise StepFailed if a joining host has data in `directory`, which could replace that of the cluster."""
-    for host, files in hosts.run_checked(f"[ ! -d {quote(directory)} ] || ls {quote(directory)}").items():
+    for host, files in hosts.examine_checked(lambda host: entries(host, directory)).items():
         if files:
             raise StepFailed(
                 f"{host}: {directory} has data, but a new member must start without any",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -9,6 +10,9 @@ from pathlib import Path
 from typing import Any, Self
 
 from runbook.errors import ParameterError, Problem, RecordError
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.processes import Process
+from runbook.facts.system import Clock
 from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
 from runbook.records.history import ChapterHistory, History, SectionHistory
@@ -19,8 +23,6 @@ from runbook.rollout.resuming.scope import Completed, Scope
 from runbook.site import Site
 from runbook.wording import first
 
-UPTIME = "echo $(( $(cut -d . -f 1 /proc/uptime) - $(cut -d ' ' -f 22 /proc/1/stat) / $(getconf CLK_TCK) ))"
-"""Prints the seconds since process 1 started. In a container, /proc/uptime alone gives the uptime of the machine."""
 _ROUTES = "ssh.config"
 
 
@@ -149,8 +151,15 @@ def _rebooted(site: Site, history: History) -> tuple[str, ...]:
 
     began = datetime.fromisoformat(history.started).timestamp()
     with Hosts.of(site, "zookeeper") as hosts:
-        outputs = hosts.run(UPTIME, deadline=10.0)
-    return tuple(host for host, output in outputs.items() if output.ok and output.sent - int(output.stdout) > began)
+        boots = hosts.examine(_booted)
+    return tuple(host for host, booted in boots.items() if not isinstance(booted, Unknown) and booted > began)
+
+
+def _booted(host: HostFacts) -> float:
+    """Return when process 1 started, by this machine's clock. In a container, the uptime is that of the machine."""
+    host.load([Clock(), Process(1)])
+    clock = host.need(Clock())
+    return time.time() - (clock.now - clock.time_of(host.need(Process(1)).started))
 
 
 def failed_part(directory: Path, history: History) -> Scope:

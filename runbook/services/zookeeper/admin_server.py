@@ -8,24 +8,20 @@ Sources: AdminServerFactory, JettyAdminServer and QuorumPeer of 3.8.4.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts import HostFacts
+from runbook.facts.files import FileText, text_of
 from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.member import entries
 from runbook.site import HostParameters, Site
 
 ENABLED, PORT = "admin.enableServer", "admin.serverPort"
 
-# Debian's zkServer.sh takes the libraries from CLASSPATH in the file `environment`.
-_PROBE = r"""
-for f in {home}/lib/jetty-server*.jar; do [ ! -e "$f" ] || echo jetty=yes; done
-! grep -qs 'jetty.*server' {conf}/environment || echo jetty=yes
-cat {conf}/zookeeper-env.sh {conf}/java.env {conf}/environment 2>/dev/null | sed 's/#.*//' |
-  grep -oE 'zookeeper\.admin\.(enableServer|serverPort)=[[:alnum:]]+' | sed 's/^zookeeper\./admin=/'
-"""
+_PROPERTY = re.compile(r"zookeeper\.(admin\.(?:enableServer|serverPort))=([A-Za-z0-9]+)")
 
 
 @dataclass(frozen=True)
@@ -42,20 +38,15 @@ class AdminServer:
         ports = tuple((port, field) for field, port in site.listening(host).items())
         return cls(site.zookeeper.home, site.zookeeper.conf_dir, ports)
 
-    def probe(self) -> str:
-        """Return the sh text that prints what `settings` reads."""
-        return _PROBE.format(home=quote(self.home), conf=quote(self.conf_dir))
-
-    def settings(self, config: ZooCfg, state: str) -> Mapping[str, str]:
+    def settings(self, config: ZooCfg, host: HostFacts) -> Mapping[str, str]:
         """Return the setting that switches the server off if by default it would take the port of a service.
 
         Raises StepFailed if an administrator switched it on at such a port.
         """
-        properties = dict(line.split("=", 1) for line in values(state, "admin"))
-        given = properties | {key: value for key, value in config.values.items() if key in (ENABLED, PORT)}
+        given = self._properties(host) | {key: value for key, value in config.values.items() if key in (ENABLED, PORT)}
         port = given.get(PORT, "8080")
         field = next((field for needed, field in self.ports if str(needed) == port), None)
-        if "jetty" not in facts(state) or given.get(ENABLED) == "false" or field is None:
+        if given.get(ENABLED) == "false" or field is None or not self._has_jetty(host):
             return {}
         if given:
             raise StepFailed(
@@ -63,3 +54,18 @@ class AdminServer:
                 f"set {ENABLED}=false, or {PORT} to a free port, in {self.conf_dir}/zoo.cfg",
             )
         return {ENABLED: "false"}
+
+    @property
+    def needed_facts(self) -> list[FileText]:
+        """The files that may set Java properties."""
+        return [FileText(f"{self.conf_dir}/{name}") for name in ("zookeeper-env.sh", "java.env", "environment")]
+
+    def _properties(self, host: HostFacts) -> dict[str, str]:
+        text = "\n".join(file.text for file in host.existing(self.needed_facts) if file.kind == "file")
+        return dict(_PROPERTY.findall(re.sub("#.*", "", text)))
+
+    def _has_jetty(self, host: HostFacts) -> bool:
+        """Debian's zkServer.sh takes the libraries from CLASSPATH in the file `environment`."""
+        if re.search("jetty.*server", text_of(host, f"{self.conf_dir}/environment") or ""):
+            return True
+        return bool(entries(host, f"{self.home}/lib", "jetty-server*.jar"))

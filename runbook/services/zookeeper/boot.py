@@ -9,17 +9,20 @@ Sources: systemd.service(5) and systemd.exec(5) of systemd 219.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
-from runbook.services.zookeeper import process
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import PathStatus
+from runbook.facts.units import NO_UNIT, Enablement, Unit
+from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.services.zookeeper.config import PROCESS, pid_file
-from runbook.services.zookeeper.process import BOOT_STARTERS, OWN_UNIT, UNIT, UNIT_FILE, make_directory
+from runbook.services.zookeeper.member import HostMember, boot_starters
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE, make_directory
 from runbook.site import Site
-from runbook.steps import Command, CommandService, EditedFile
+from runbook.steps import CommandService, EditedFile
 
 # Java exits with 143 after SIGTERM.
 _UNIT = """\
@@ -46,6 +49,7 @@ LimitNOFILE=65536
 WantedBy=multi-user.target
 """
 
+_PACKAGED = PathStatus(f"/usr/lib/systemd/system/{UNIT}")
 _OTHER_WAY = "keep that and set zookeeper.start_at_boot to false; or remove it, and run this again"
 
 
@@ -72,17 +76,18 @@ class MemberUnit(EditedFile):
     def label(self) -> str:
         return f"file {self.path}"
 
-    def probe(self) -> str:
-        starters = (
-            f"{{ boot_starters; running_unit; ls /usr/lib/systemd/system/{UNIT} 2>/dev/null; }} | sed 's/^/starter=/'\n"
-        )
-        return f'{super().probe()}{process.functions(self.site)}{BOOT_STARTERS}echo "user=$(member_user)"\n{starters}'
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *HostMember.needed_facts(self.site), _PACKAGED)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        own = (UNIT, f"/etc/systemd/system/multi-user.target.wants/{UNIT}")
-        if others := [starter for starter in values(state, "starter") if starter not in own]:
+        host = host_of(state)
+        member = HostMember(self.site, host)
+        starters = [*boot_starters(host), member.unit, *(file.path for file in host.existing([_PACKAGED]))]
+        own = ("", UNIT, f"/etc/systemd/system/multi-user.target.wants/{UNIT}")
+        if others := [starter for starter in starters if starter not in own]:
             raise StepFailed(f"{others[0]} already starts ZooKeeper", _OTHER_WAY)
-        return super(MemberUnit, replace(self, user=facts(state)["user"])).plan(state, pending)
+        return super(MemberUnit, replace(self, user=member.user)).plan(state, pending)
 
     def _edited(self, before: bytes) -> bytes:
         if before and not before.startswith(OWN_UNIT.encode()):
@@ -100,12 +105,46 @@ class MemberUnit(EditedFile):
         ).encode()
 
 
+@dataclass(frozen=True)
+class _StartAtBoot(Step):
+    """Whether systemd starts the unit at boot. Unlike `Service`, it neither starts nor stops the member."""
+
+    enabled: bool
+
+    @property
+    def label(self) -> str:
+        return f"{self._action} {UNIT}"
+
+    @property
+    def _action(self) -> str:
+        return "enable" if self.enabled else "disable"
+
+    @property
+    def reads(self) -> frozenset[str]:
+        return frozenset({UNIT_FILE})
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (Unit(UNIT),)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        host = host_of(state)
+        unit = host.value(Unit(UNIT)) or NO_UNIT
+        # `systemctl show` may keep an enablement whose link was removed by hand.
+        is_enabled = unit.load != NO_UNIT.load and host.need(Enablement(UNIT)) == "enabled"
+        if is_enabled == self.enabled:
+            return None
+        return Change("run", f"+{self.label}\n")
+
+    def script(self, change: Change) -> str:
+        return f"systemctl daemon-reload && systemctl {self._action} {UNIT}\n"
+
+
 def enabled() -> Step:
     """Return the step that makes systemd start the unit at boot."""
-    is_enabled = f'[ "$(systemctl is-enabled {UNIT} 2>/dev/null)" = enabled ]'
-    return Command(f"enable {UNIT}", is_enabled, f"systemctl daemon-reload && systemctl enable {UNIT}\n")
+    return _StartAtBoot(enabled=True)
 
 
 def disabled() -> Step:
     """Return the step that keeps systemd from starting the unit at boot."""
-    return Command(f"disable {UNIT}", f"! systemctl is-enabled {UNIT} 2>/dev/null", f"systemctl disable {UNIT}\n")
+    return _StartAtBoot(enabled=False)

@@ -6,22 +6,28 @@ import pandas as pd
 
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
+from runbook.remote.probes import timed
 from runbook.remote.results import ApplyResult
-from runbook.remote.ssh.shell import quote
+from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
-from runbook.services.zookeeper import files, install, report
+from runbook.services.zookeeper import install
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.connection import connection_steps
 from runbook.services.zookeeper.diagnose import diagnose
+from runbook.services.zookeeper.files import MemberFiles
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
+from runbook.services.zookeeper.member import entries, newest_first
+from runbook.services.zookeeper.report import MemberReport
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters
@@ -29,6 +35,8 @@ from runbook.views.tables import Table
 
 _LINES = 5
 """The default number of lines that section `1.2 logs` shows."""
+_LONGEST_LINE = 16384
+"""The bytes that are fetched for each of them: ZooKeeper logs its whole class path in one line."""
 
 
 class ZooKeeper(Chapter):
@@ -93,24 +101,29 @@ class ZooKeeper(Chapter):
     def _foreign(self) -> list[Finding]:
         allowed, findings = self.site.zookeeper.allowed_settings, []
         for host, member in self._running_members().items():
+            if member.problem:
+                findings.append(_unread(host, member.problem))
             for key, value in foreign_settings(member.config, allowed, server_lines(self.site)).items():
                 hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart {KEEP_QUORUM}"
-                findings.append(Finding(host, "foreign setting", f"{zoo_cfg_path(self.site)}: {key}={value}", hint))
+                evidence = f"{zoo_cfg_path(self.site)}: {mask(f'{key}={value}')}"
+                findings.append(Finding(host, "foreign setting", evidence, hint))
             for key, value in foreign_properties(member.command, allowed).items():
                 hint = (
                     f"accept it: zookeeper.allowed_settings: [{key}]; or remove it from zookeeper-env.sh or java.env, "
                     f"and restart {KEEP_QUORUM}"
                 )
                 name = key if key.startswith("jute.") else f"zookeeper.{key}"
-                evidence = f"process {member.pid} runs with {name}={value}"
+                evidence = f"process {member.pid} runs with {mask(f'{name}={value}')}"
                 findings.append(Finding(host, "foreign Java property", evidence, hint))
-        for host, member_files in self._member_files().items():
-            findings += member_files.findings(host, allowed)
+        for host, of_files in self._members.examine(self._foreign_files).items():
+            if not isinstance(of_files, Unknown):
+                findings += of_files
+            elif isinstance(of_files.error, FactUnknown) and _unread(host, str(of_files)) not in findings:
+                findings.append(_unread(host, str(of_files)))
         return findings
 
-    def _member_files(self) -> dict[str, files.MemberFiles]:
-        outputs = self._members.run(service(self.site).probe())
-        return {host: files.MemberFiles(output.stdout) for host, output in outputs.items() if output.ok}
+    def _foreign_files(self, host: HostFacts) -> list[Finding]:
+        return list(MemberFiles.read(self.site, host).findings(host.name, self.site.zookeeper.allowed_settings))
 
     def _running_members(self) -> dict[str, RunningMember]:
         """Return the process and the zoo.cfg of each host that answers."""
@@ -206,11 +219,8 @@ class ZooKeeper(Chapter):
         """Return the newest log of each member, and its last lines."""
         directory = self.site.zookeeper.log_dir
         rows = []
-        for host, output in self._members.run(_LAST_LINES.format(directory=quote(directory), lines=lines)).items():
-            file, _, text = output.stdout.partition("\n")
-            size, _, path = file.partition(" ")
-            text = output.error.message if output.error else text.rstrip() or output.stderr.strip()
-            rows.append((host, path, size, text))
+        for host, log in self._members.examine(lambda host: _newest_log(host, directory, lines)).items():
+            rows.append((host, "", "", str(log)) if isinstance(log, Unknown) else (host, *log))
         frame = pd.DataFrame(rows, columns=["host", "log", "bytes", "last lines"])
         frame["bytes"] = whole_numbers(frame["bytes"])
         return Table(frame, f"the newest log in {directory}", logs=("last lines",))
@@ -225,7 +235,8 @@ class ZooKeeper(Chapter):
 
     def _find_causes(self) -> Findings:
         serving = {member.host: member.mode for member in Ensemble.ask(self.site).members if member.stats}
-        return diagnose(self.site, self._members.run(report.probe(self.site)), serving)
+        reports = self._members.examine(lambda host: MemberReport.read(self.site, host))
+        return diagnose(self.site, reports, serving, clocks=self._members.run(timed(":")))
 
 
 def _summary(marathon: CheckOutcome) -> dict[str, object]:
@@ -234,9 +245,14 @@ def _summary(marathon: CheckOutcome) -> dict[str, object]:
     return {"problem": problem, "ran": marathon.table is not None, "absent": not marathon.applies}
 
 
-_LAST_LINES = """\
-set -- $(cd {directory} && ls -t -- *zookeeper*.log *zookeeper*.out 2>/dev/null)
-[ $# -gt 0 ] || {{ echo "no log in {directory} yet" >&2; exit 1; }}
-f={directory}/$1
-stat -c '%s %n' "$f"; tail -n {lines} "$f"
-"""
+def _unread(host: str, problem: str) -> Finding:
+    return Finding(host, "could not determine the foreign settings", problem, "repair that on the host")
+
+
+def _newest_log(host: HostFacts, directory: str, lines: int) -> tuple[str, str, str]:
+    """Return the path and the size of a member's newest log, and its last lines."""
+    logs = newest_first([*entries(host, directory, "*zookeeper*.log"), *entries(host, directory, "*zookeeper*.out")])
+    if not logs:
+        return "", "", f"no log in {directory} yet"
+    end = host.need(LogEnd(logs[0].path, lines * _LONGEST_LINE)).lines
+    return logs[0].path, str(logs[0].size), mask("\n".join(end[-lines:]).rstrip())

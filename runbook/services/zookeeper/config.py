@@ -18,8 +18,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cached_property
 
-from runbook.remote.ssh.shell import quote
-from runbook.services.common.machines import RESOLVE, MachineReport
+from runbook.services.common.machines import MachineReport
 from runbook.site import Site
 
 BOM = b"\xef\xbb\xbf".decode("latin-1")
@@ -181,10 +180,10 @@ class ServerLine:
 class ZooCfg:
     """The content of zoo.cfg, or of its dynamic file. If a setting is given twice, the last one counts.
 
-    `machine`: what the names of the members mean on the host of the file (`names_probe`).
+    `machine`: what the names of the members mean on the host of the file (`ConfigFiles.joined`).
     """
 
-    text: str
+    text: str = field(repr=False)
     machine: MachineReport | None = field(default=None, repr=False, compare=False)
 
     @classmethod
@@ -223,51 +222,12 @@ class ZooCfg:
         return self.values.get("dynamicConfigFile")
 
 
-SETTING = r"""
-setting() {  # NAME FILE: its value; of a line that is continued, the part in the first line
-  grep -qF -e "$1" "$2" || return 0
-  tr '\r' '\n' < "$2" | sed -n -E "s/^[[:blank:]]*$1([[:blank:]]*[=:][[:blank:]]*|[[:blank:]]+)//p" | tail -n 1 |
-    sed -E 's/[[:space:]]+$//; s/\\(.)/\1/g'
-}
-absolute() {
-  if [ "${1#/}" != "$1" ]; then printf '%s\n' "$1"; return; fi
-  printf '%s\n' "$(readlink "/proc/$(cat "$pids" 2>/dev/null)/cwd" || pwd)/$1"
-}
-resolve() { ( cd -P -- "$(absolute "$1")" && pwd -P ) 2>/dev/null; }
-"""
-"""Defines the sh functions `setting NAME FILE`, `absolute PATH` and `resolve DIRECTORY` (which follows links).
-
-A relative path starts in the working directory of the ZooKeeper process whose id is in the file `$pids`, or else in the
-current directory.
-"""
-
-
 def same_path(path: str, other: str) -> bool:
     """Return whether two paths differ only in slashes, `.` and `..`."""
     return bool(path) and posixpath.normpath(path) == posixpath.normpath(other)
 
 
 # members
-
-# The lookups run at the same time, because each may take until its time limit.
-_NAMES = r"""
-others=$(for f in "$cfg" "$(absolute "$(setting dynamicConfigFile "$cfg")")"; do
-  [ ! -f "$f" ] || sed -nE 's/^[[:blank:]]*server[.][0-9]+[[:blank:]=:]+([[:alnum:]][-[:alnum:]_.]*).*/\1/p' "$f"
-done | grep -vixF -e "$expected") || exit 0
-for name in $others $expected; do
-  case $name in (*[!0-9.]*) resolve "$name" & ;; esac
-done
-wait
-"""
-
-
-def names_probe(zoo_cfg: str, desired: Iterable[str]) -> str:
-    """Return the sh text that resolves the hosts in a zoo.cfg and in the `desired` lines, unless they are the same.
-
-    It needs SETTING. `MachineReport.read` parses its output.
-    """
-    expected = "\n".join(line.partition(":")[0] for line in desired)
-    return f"(\ncfg={quote(zoo_cfg)}; expected={quote(expected)}{RESOLVE}{_NAMES}) 2>/dev/null\n"
 
 
 def member_differences(
@@ -437,3 +397,22 @@ def _voter(line: str) -> tuple[object, bool] | None:
     """Return the part of a line `server.N` that `conf` reports: addresses, and whether it is an observer."""
     server = ServerLine.parse(line)
     return None if server is None else (server.addresses, server.observer)
+
+
+SETTING = r"""
+setting() {  # NAME FILE: its value; of a line that is continued, the part in the first line
+  grep -qF -e "$1" "$2" || return 0
+  tr '\r' '\n' < "$2" | sed -n -E "s/^[[:blank:]]*$1([[:blank:]]*[=:][[:blank:]]*|[[:blank:]]+)//p" | tail -n 1 |
+    sed -E 's/[[:space:]]+$//; s/\\(.)/\1/g'
+}
+absolute() {
+  if [ "${1#/}" != "$1" ]; then printf '%s\n' "$1"; return; fi
+  printf '%s\n' "$(readlink "/proc/$(cat "$pids" 2>/dev/null)/cwd" || pwd)/$1"
+}
+resolve() { ( cd -P -- "$(absolute "$1")" && pwd -P ) 2>/dev/null; }
+"""
+"""Defines the sh functions `setting NAME FILE`, `absolute PATH` and `resolve DIRECTORY` (which follows links).
+
+A relative path starts in the working directory of the ZooKeeper process whose id is in the file `$pids`, or else in the
+current directory.
+"""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from runbook.facts import FactUnknown, Unknown
+from runbook.facts.files import text_of
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import connection_file
@@ -10,16 +12,13 @@ from runbook.services.common.daemon.flags import ZK_FILE, FlagSource
 from runbook.services.common.daemon.znodes import is_other, refusal_of_move
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
-from runbook.site import Role
-
-READ_URL = f"[ ! -e {ZK_FILE} ] || cat {ZK_FILE}"
-"""The sh text that prints the current URL."""
+from runbook.site import HostParameters, Role
 
 
 def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
     """Return the steps that write the file on these hosts, or a step that fails if the cluster uses another znode."""
-    site, outputs = hosts.site, hosts.run(READ_URL)
-    if not any(is_other(outputs[host.name].stdout.strip(), site.mesos_zk, host) for host in hosts):
+    site, urls = hosts.site, hosts.examine(lambda host: text_of(host, ZK_FILE) or "")
+    if not any(_may_be_other(urls[host.name], site.mesos_zk, host) for host in hosts):
         return connection_file(site)
     sources: dict[Role, FlagSource] = {
         "mesos_master": flag_source(MASTER, site),
@@ -29,3 +28,10 @@ def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
     if refusal := refusal_of_move(hosts, sources):
         return (RefusedSettings.because(ZK_FILE, refusal),)
     return connection_file(site)
+
+
+def _may_be_other(url: str | Unknown, desired: str, host: HostParameters) -> bool:
+    """Return whether a host that answers may have another znode in its file."""
+    if isinstance(url, Unknown):
+        return isinstance(url.error, FactUnknown)
+    return is_other(url.strip(), desired, host)

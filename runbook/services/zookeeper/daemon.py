@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-import re
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, PathStatus
+from runbook.facts.processes import ProcessDetails
 from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.step import Change
-from runbook.remote.ssh.shell import facts, quote
-from runbook.remote.ssh.state_directory import state_path
+from runbook.remote.engine.step import Change, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.steps import activating
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.zookeeper import files, process, restart
-from runbook.services.zookeeper.config import SETTING
-from runbook.services.zookeeper.files import READ_FILES, MemberFiles
-from runbook.services.zookeeper.process import BOOT_STARTERS, JAVA, UNIT, UNIT_FILE, make_directory
+from runbook.services.zookeeper import process
+from runbook.services.zookeeper.files import MemberFiles, note_files
+from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java
+from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
 from runbook.services.zookeeper.restart import MemberRestart
-from runbook.services.zookeeper.running import RunningSettings, of_dynamic_file
+from runbook.services.zookeeper.running import RunningSettings
 from runbook.site import Site
 from runbook.steps import CommandService
 from runbook.steps.services import starts
@@ -35,20 +38,30 @@ class MemberService(CommandService):
     zoo_cfg: str = ""
     running_settings: RunningSettings | None = None
 
-    def probe(self) -> str:
-        path = quote(self.zoo_cfg)
-        changed = of_dynamic_file(path, 'echo "dynamic_changed=$(stat -L -c %.Y "$f")"')
-        return f"{super().probe()}pids={quote(self.pid_file)}\n{SETTING}if [ -f {path} ]; then\n{changed}fi\n"
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *([FileText(self.zoo_cfg)] if self.zoo_cfg else ()))
+
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        step = self
+        if self.zoo_cfg and self.zoo_cfg not in pending and self._was_reconfigured(host_of(state)):
+            step = replace(self, restart_if_newer=tuple(path for path in self.restart_if_newer if path != self.zoo_cfg))
+        return super(MemberService, step).compare(state, pending)
+
+    def _was_reconfigured(self, host: HostFacts) -> bool:
+        dynamic = ConfigFiles(host, self.zoo_cfg, self.pid_file).dynamic_path
+        if dynamic is None:
+            return False
+        times = [file.modified for file in host.existing(map(PathStatus, (self.zoo_cfg, dynamic)))]
+        return len(times) == 2 and abs(times[0] - times[1]) < WRITTEN_TOGETHER
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current = facts(state)
-        if (written := current.get("dynamic_changed")) and self.zoo_cfg not in pending:
-            own = re.search(rf"(?m)^watched=(\S+) {re.escape(self.zoo_cfg)}$", state)
-            if own and abs(float(own[1]) - float(written)) < WRITTEN_TOGETHER:
-                state = state.replace(own[0], "")
         change, running = super().plan(state, pending), self.running_settings
-        if change is not None or running is None or running.pid != current["pid"] or not running.differences:
+        if change is not None or running is None or not running.differences:
             return change
+        process = self.process_on(host_of(state))
+        if process is None or str(process.pid) != running.pid:
+            return None
         summary = f"restart, because it runs with other settings than its files: {', '.join(running.differences)}"
         return Change(summary, before_after(running.differences), actions=("stop", "start"))
 
@@ -57,18 +70,15 @@ WRITTEN_TOGETHER = 2.0
 """Maximum number of seconds between ZooKeeper's writes of the dynamic file and of zoo.cfg."""
 
 
-_PROBE = r"""
-member_processes | sed 's/^/member=/'
-echo "unit=$(running_unit)"
-! has_own_unit || echo own_unit=yes
-! has_java "$conf" || echo java=yes
-"""
-
 # A stopped member is started by the unit that would start this installation at boot, if there is one.
-_CHOOSE_UNIT = r"""
+_CHOOSE_UNIT = rf"""
 running=$(running_unit); unit=$running
-pid_of >/dev/null || for f in $(boot_starters | grep '\.service$'); do
-  ! grep -qF -e "$home/bin/zkServer.sh" -e "$conf/" "$f" || unit=${f##*/}
+pid_of >/dev/null || for f in /etc/systemd/system/*.wants/*.service; do
+  case ${{f##*/}} in
+    (zookeeper.service|zookeeper-server.service) ;;
+    (*) grep -qsE '^{START_COMMAND}' "$f" || continue;;
+  esac
+  ! grep -qsF -e "$home/bin/zkServer.sh" -e "$conf/" "$f" || unit=${{f##*/}}
 done
 """
 
@@ -87,11 +97,6 @@ _START_UNIT = """\
 systemctl daemon-reload; systemctl reset-failed "$unit" 2>/dev/null
   systemctl restart "$unit" || { systemctl --no-pager --full -n 20 status "$unit" >&2; false; }"""
 
-# An incomplete file would show changes that did not happen.
-_NOTE_FILES = """\
-mkdir -p {state} && (umask 077; read_files started_with > {file}.new) && mv -f {file}.new {file} || rm -f {file}
-"""
-
 
 @dataclass(frozen=True)
 class ManagedMember(MemberService):
@@ -109,50 +114,55 @@ class ManagedMember(MemberService):
     def functions(self) -> str:
         return process.functions(self.site)
 
-    def probe(self) -> str:
-        return super().probe() + JAVA + _PROBE + files.probe() + restart.PROBE
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, FileText(UNIT_FILE))
+
+    def process_on(self, host: HostFacts) -> ProcessDetails | None:
+        return HostMember(self.site, host).process
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        current = facts(state)
-        if "member" in current and not current["pid"]:
+        member = HostMember(self.site, host_of(state))
+        if member.process is None and member.candidates:
+            pid = member.candidates[-1].pid
             raise StepFailed(
-                f"process {current['member']} is the member, but {self.pid_file} does not name it: zkServer.sh cannot "
+                f"process {pid} is the member, but {self.pid_file} does not name it: zkServer.sh cannot "
                 "stop it, and would start a second one",
-                "correct zookeeper.pid_dir; or, if the file was lost: "
-                f"echo {current['member']} > {quote(self.pid_file)}",
+                f"correct zookeeper.pid_dir; or, if the file was lost: echo {pid} > {quote(self.pid_file)}",
             )
         differences = dict(super().compare(state, pending))
-        if self.running and current["pid"] and self._needs_own_unit(state, pending):
-            differences["started by"] = (current["unit"] or "zkServer.sh", UNIT)
+        if self.running and member.process and self._needs_own_unit(member, pending):
+            differences["started by"] = (member.unit or "zkServer.sh", UNIT)
         return differences
 
-    def _needs_own_unit(self, state: str, pending: frozenset[str]) -> bool:
-        return self.site.zookeeper.start_at_boot and ("own_unit" in facts(state) or UNIT_FILE in pending)
+    def _needs_own_unit(self, member: HostMember, pending: frozenset[str]) -> bool:
+        return self.site.zookeeper.start_at_boot and (UNIT_FILE in pending or member.has_own_unit)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, member = super().plan(state, pending), MemberFiles(state)
+        change = super().plan(state, pending)
         if change is None or not starts(change):
             return change
-        if obstacle := member.obstacle() or self._obstacle_of_unit(state, pending):
+        files = MemberFiles.read(self.site, host_of(state))
+        if obstacle := files.obstacle() or self._obstacle_of_unit(files.member, pending):
             raise StepFailed(*obstacle)
-        if member.user != "root":
-            change = replace(change, summary=f"{change.summary} (as user {member.user})")
-        changed = member.changes(self.site.zookeeper.allowed_settings)
+        if files.user != "root":
+            change = replace(change, summary=f"{change.summary} (as user {files.user})")
+        changed = files.changes(self.site.zookeeper.allowed_settings)
         if "stop" not in change.actions:
             return replace(change, diff=change.diff + "".join(f"+foreign {file}\n" for file in changed))
         waiting = [str(file) for file in changed if file.waits]
-        comparison = self._compared(state, pending)
+        comparison = self._compared(files, pending)
         waiting += [f"{setting} gets another value" for setting in comparison.changed]
         if comparison.inherited:
             note = f" kept from the process: {', '.join(comparison.inherited)}\n"
             change = replace(change, diff=change.diff + note, content=comparison.exports.encode())
         return activating(change, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
 
-    def _compared(self, state: str, pending: frozenset[str]) -> MemberRestart:
+    def _compared(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
         """Compare the process with its next start. Raises StepFailed if that would lose a setting."""
-        unit = UNIT if self._needs_own_unit(state, pending) else facts(state).get("unit", "")
-        edited = any(file.waits for file in MemberFiles(state).changes(()))
-        comparison = MemberRestart.read(self.site, state, unit, edited)
+        unit = UNIT if self._needs_own_unit(files.member, pending) else files.member.unit
+        edited = any(file.waits for file in files.changes(()))
+        comparison = MemberRestart.read(files.member, unit, edited)
         if comparison.lost:
             places = f"{self.site.zookeeper.conf_dir}/zookeeper-env.sh{unit and ' or in the unit'}"
             raise StepFailed(
@@ -162,14 +172,15 @@ class ManagedMember(MemberService):
             )
         return comparison
 
-    def _obstacle_of_unit(self, state: str, pending: frozenset[str]) -> tuple[str, str] | None:
+    def _obstacle_of_unit(self, member: HostMember, pending: frozenset[str]) -> tuple[str, str] | None:
         """Return message and hint if a unit could not start the member as the parameters describe it."""
-        current = facts(state)
-        if self._needs_own_unit(state, pending):
-            hint = f"set JAVA_HOME in {self.site.zookeeper.conf_dir}/java.env"
-            return None if "java" in current else (f"{UNIT} would not find Java: systemd reads no profile", hint)
-        if current.get("unit") and self.user not in (None, current["running_user"]):
-            message = f"{current['unit']} runs ZooKeeper as {current['running_user']}, expected {self.user}"
+        if self._needs_own_unit(member, pending):
+            conf = self.site.zookeeper.conf_dir
+            if has_java(member.host, conf):
+                return None
+            return f"{UNIT} would not find Java: systemd reads no profile", f"set JAVA_HOME in {conf}/java.env"
+        if member.process and member.unit and self.user not in (None, member.process.user):
+            message = f"{member.unit} runs ZooKeeper as {member.process.user}, expected {self.user}"
             return message, "correct zookeeper.user, or User= in that unit"
         return None
 
@@ -177,7 +188,7 @@ class ManagedMember(MemberService):
         return "user=$(member_user)\n"
 
     def _prepare(self, change: Change) -> str:
-        zookeeper, text = self.site.zookeeper, super()._prepare(change) + BOOT_STARTERS + _CHOOSE_UNIT
+        zookeeper, text = self.site.zookeeper, super()._prepare(change) + _CHOOSE_UNIT
         text += f"inherited={quote((change.content or b'').decode())}{_INHERIT}"
         if zookeeper.start_at_boot:
             text += f"! has_own_unit || unit={UNIT}\n"
@@ -194,5 +205,4 @@ class ManagedMember(MemberService):
         return f'if [ -n "{unit}" ]; then\n  {by_unit}\nelse {by_script} ${{config:+"$config"}}\nfi'
 
     def script(self, change: Change) -> str:
-        note = _NOTE_FILES.format(state=state_path(), file=files.started_with())
-        return super().script(change) + (READ_FILES + note if starts(change) else "")
+        return super().script(change) + (note_files(self.site) if starts(change) else "")

@@ -1,8 +1,8 @@
 """Why a ZooKeeper does not start, or does not serve (document 1.3).
 
 The document advises never to kill ZooKeeper, and otherwise to correct `myid` according to the log. That is doubtful:
-`zkServer.sh stop` is itself a `kill -9`, and a wrong myid is only one of the causes. So each host prints a report
-(report.py), in which the functions of this module find the cause. Nothing is changed and no process is killed: the
+`zkServer.sh stop` is itself a `kill -9`, and a wrong myid is only one of the causes. So each host is read
+(report.py), and the functions of this module find the cause in that. Nothing is changed and no process is killed: the
 hints are for operators.
 
 Sources: zkServer.sh of 3.4.6; FileTxnLog, FileSnap and QuorumPeerConfig of 3.4.6 and 3.8.0; the logs of 3.8.0 when each
@@ -13,11 +13,21 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
+from runbook.errors import RunbookError
+from runbook.facts import Unknown
+from runbook.facts.files import PathStatus, text_of
+from runbook.facts.listeners import listeners, shortened
+from runbook.facts.processes import Process, Processes
+from runbook.facts.system import loopback_names
+from runbook.facts.users import DeniedPaths
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Output
-from runbook.remote.probes import ahead, loopback_names, shortened, values
+from runbook.remote.probes import ahead
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.zookeeper.config import BOM, PROCESS, member_differences, pid_file, server_lines, zoo_cfg_path
@@ -29,71 +39,96 @@ from runbook.services.zookeeper.known_failures import (
     SNAPSHOTS_AMONG_TXNS,
     TXNS_AMONG_SNAPSHOTS,
 )
+from runbook.services.zookeeper.member import config_of, is_directory, is_server
 from runbook.services.zookeeper.report import MemberReport, moved
 from runbook.site import Site
 
-PREALLOCATED = 64 * 1024
-"""Kilobytes that ZooKeeper reserves for a transaction log (preAllocSize), and that must be free to write one."""
+PREALLOCATED = 64 << 20
+"""Bytes that ZooKeeper reserves for a transaction log (preAllocSize), and that must be free to write one."""
 
 SKEW = 5
 """Seconds by which clocks may differ, in addition to the uncertainty of the measurement."""
 
+_UNREAD = "a part of the member could not be read"
+
 Reports = Mapping[str, MemberReport]
+T = TypeVar("T")
 
 
-def diagnose(site: Site, outputs: Mapping[str, Output], serving: Mapping[str, str]) -> Findings:
+def diagnose(
+    site: Site, answers: Mapping[str, MemberReport | Unknown], serving: Mapping[str, str], clocks: Mapping[str, Output]
+) -> Findings:
     """Return why members do not serve.
 
-    `outputs`: the output of `report.probe` by host. `serving`: the mode of each member that serves, by host. Log lines
-    are considered only for members that do not serve, and only if no other cause was found.
+    By host, `answers` has the report, `serving` the mode of each member that serves, and `clocks` the output of a
+    `timed` script. Log lines are considered only for members that do not serve, and only if no other cause was found.
+    What cannot be read is a finding of its own.
     """
-    hosts = {host.name: host for host in site.having("zookeeper")}
-    reports = {name: MemberReport(site, hosts[name], output) for name, output in outputs.items() if output.ok}
+    reports = {name: answer for name, answer in answers.items() if isinstance(answer, MemberReport)}
     quorum = any(mode != "standalone" for mode in serving.values())  # other modes do not serve without a quorum
+    searches: list[Callable[[MemberReport], Iterable[Finding]]] = [
+        _other_paths,
+        _pid_file,
+        partial(_configuration, reports=reports),
+        _myid,
+        _other_zoo_cfg,
+        _loopback_name,
+        partial(_data, quorum=quorum),
+        _ports,
+        _disk,
+    ]
     findings: list[Finding] = []
-    for name, output in outputs.items():
-        if name not in reports:
-            findings.append(_no_report(name, output))
+    for name, report in answers.items():
+        if isinstance(report, Unknown):
+            hint = (report.error and report.error.hint) or "make it reachable, then run this again"
+            findings.append(Finding(name, "the host did not send a report", str(report), hint))
             continue
-        report = reports[name]
-        causes = [
-            *(report.finding(*cause) for cause in moved(site, report.text)),
-            *_pid_file(report),
-            *_configuration(report, reports),
-            *_myid(report),
-            *_other_zoo_cfg(report),
-            *_loopback_name(report),
-            *_data(report, quorum),
-            *_ports(report),
-            *_disk(report),
-        ]
-        if name not in serving and not causes:
-            explanations = _waiting(report, reports) if report.running else _not_starting(report)
-            causes = [next(explanations, None) or _unexplained(report)]
-        findings += causes
-    return Findings("ZooKeeper: why members do not serve", (*findings, *_clocks(reports)))
+        causes = [cause for search in searches for cause in _searched(search, report)]
+        if name not in serving and all(cause.cause == _UNREAD for cause in causes):
+            causes += _searched(partial(_explanation, reports=reports), report)
+        findings += [cause for number, cause in enumerate(causes) if cause not in causes[:number]]
+    return Findings("ZooKeeper: why members do not serve", (*findings, *_clocks(clocks)))
 
 
-def _no_report(host: str, output: Output) -> Finding:
-    message = output.failure()
-    hint = output.error.hint if output.error else None
-    return Finding(host, "the host did not send a report", message, hint or "make it reachable, then run this again")
+def _searched(search: Callable[[MemberReport], Iterable[Finding]], report: MemberReport) -> Iterator[Finding]:
+    try:
+        yield from search(report)
+    except RunbookError as error:
+        yield report.finding(_UNREAD, error.message, error.hint or "run this again")
+
+
+def _of_others(reports: Reports, read: Callable[[MemberReport], T]) -> dict[str, T]:
+    """Return a part of each report, by host. One that cannot be read is left out: its own findings show that."""
+    parts = {}
+    for name, report in reports.items():
+        with suppress(RunbookError):
+            parts[name] = read(report)
+    return parts
 
 
 # causes that the host itself shows
 
 
+def _other_paths(report: MemberReport) -> Iterator[Finding]:
+    text = text_of(report.facts, f"{report.site.zookeeper.conf_dir}/zookeeper-env.sh")
+    return (report.finding(*cause) for cause in moved(report.site, text or ""))
+
+
 def _pid_file(report: MemberReport) -> Iterator[Finding]:
-    path, pid, process = pid_file(report.site), report.facts.get("pidfile"), report.facts.get("pidprocess")
-    if process is not None and (PROCESS not in process or "pidcontained" in report.facts):
-        place = " in a container" if "pidcontained" in report.facts else ""
+    path, pid = pid_file(report.site), report.noted_pid
+    process = report.facts.value(Process(int(pid))) if pid else None
+    if process is not None and is_server(process):
+        return
+    if pid and (process is not None or int(pid) in report.facts.need(Processes()).processes):
+        command = shortened(process.command) if process else "(a process of the kernel)"
+        place = " in a container" if process and process.in_container else ""
         yield report.finding(
             "stale pid file: another process now has that pid",
-            f"{path} contains {pid}, which is `{shortened(process) or '(a process of the kernel)'}`{place}; "
+            f"{path} contains {pid}, which is `{command}`{place}; "
             "`zkServer.sh start` reports 'already running', exits with 0 and starts nothing",
             f"rm {quote(path)}   (do not run zkServer.sh stop or restart first: it would kill -9 that process)",
         )
-    elif process is None and report.running and not report.facts.get("unit"):
+    elif report.running and not report.member.unit:
         state = "does not exist" if pid is None else f"contains {pid or 'nothing'}, which is gone"
         yield report.finding(
             "the pid file does not name the running ZooKeeper",
@@ -105,27 +140,27 @@ def _pid_file(report: MemberReport) -> Iterator[Finding]:
 
 def _configuration(report: MemberReport, reports: Reports) -> Iterator[Finding]:
     """Yield what is wrong in zoo.cfg and its dynamic file."""
-    site, config = report.site, report.zoo_cfg
+    site, config, files = report.site, report.member.config, report.member.files
     path, hint = zoo_cfg_path(site), "apply section 2.2.2, then restart (section 1.2)"
-    if "nocfg" in report.facts:
+    if files.static is None:
         yield report.finding("zoo.cfg is missing", f"{path} does not exist", "apply section 2.2.2")
         return
     if config.text.startswith(BOM):
         evidence = f"{path} begins with EF BB BF, so ZooKeeper does not recognise the setting in its first line"
         yield report.finding("zoo.cfg begins with a byte order mark", evidence, hint)
     place = path
-    if config.dynamic_file is not None:
-        place = report.facts["dynamicfile"]
+    if files.dynamic_path is not None:
+        place = files.dynamic_path
         hint = "change the members with `zkCli.sh reconfig`, or correct the parameters"
-        if "dynamic" not in report.facts:
+        if files.dynamic is None:
             evidence = f"{path} names {place} (dynamicConfigFile), which cannot be read"
             restore = "restore it from another member, then start (section 1.2)"
             yield report.finding("the dynamic file is missing", evidence, restore)
             return
     differences = member_differences(config.servers, server_lines(site), site.zookeeper.client_port, config.machine)
-    wrong = []
+    wrong, lists = [], _of_others(reports, lambda other: other.member.config.servers)
     for key, (current, desired) in differences.items():
-        others = [name for name, other in reports.items() if current and other.zoo_cfg.servers.get(key) != current]
+        others = [name for name, servers in lists.items() if current and servers.get(key) != current]
         place_of_others = f" (as on {', '.join(others)})" if others else ""
         wrong.append(f"{key}={current}, expected {desired or 'none'}{place_of_others}" if current else f"no {key}")
     if wrong:
@@ -141,9 +176,10 @@ def _configuration(report: MemberReport, reports: Reports) -> Iterator[Finding]:
 
 def _other_zoo_cfg(report: MemberReport) -> Iterator[Finding]:
     """Yield a finding if ZooKeeper was started with another zoo.cfg, so that the expected file has no effect."""
-    for line in values(report.text, "runswith"):
-        pid, _, path = line.partition(" ")
-        evidence = f"process {pid} was started with {path}, expected {zoo_cfg_path(report.site)}"
+    process = report.member.process
+    if process is not None and not report.member.is_config(config_of(report.facts, process)):
+        path = mask(process.arguments[-1])
+        evidence = f"process {process.pid} was started with {path}, expected {zoo_cfg_path(report.site)}"
         hint = "set zookeeper.conf_dir to the directory that zkServer.sh uses (ZOOCFGDIR), or restart it (section 1.2)"
         yield report.finding("ZooKeeper runs with another zoo.cfg", evidence, hint)
 
@@ -153,7 +189,7 @@ def _loopback_name(report: MemberReport) -> Iterator[Finding]:
 
     ZooKeeper then binds its quorum and election ports to that address.
     """
-    for name, address, line in loopback_names(report.text):
+    for name, address, line in loopback_names(report.facts, report.host.address):
         if name == report.host.address:
             evidence = (
                 f"/etc/hosts line {line} maps {name} to {address}: ZooKeeper binds its quorum and election ports "
@@ -164,7 +200,7 @@ def _loopback_name(report: MemberReport) -> Iterator[Finding]:
 
 
 def _myid(report: MemberReport) -> Iterator[Finding]:
-    if "nodata" in report.facts:  # reported by _data
+    if not is_directory(report.facts, report.data):  # reported by _data
         return
     conf, path, expected = report.site.zookeeper.conf_dir, f"{report.data}/myid", str(report.host.myid)
     current, misplaced = report.myids.get(report.data), report.myids.get(conf)
@@ -175,7 +211,7 @@ def _myid(report: MemberReport) -> Iterator[Finding]:
     elif current is None:
         yield report.finding("myid is missing", f"{path} does not exist", hint)
     elif current != expected:
-        line = report.zoo_cfg.servers.get(f"server.{current}")
+        line = report.member.config.servers.get(f"server.{current}")
         whose = f"the id of {line.split(':')[0]}" if line else "the id of no member in zoo.cfg"
         evidence = f"{path} contains {current or 'nothing'}, {whose}; expected {expected}"
         yield report.finding("myid is wrong", evidence, hint)
@@ -187,26 +223,27 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
     `quorum`: a majority of the members serves.
     """
     directory = report.data
-    if "nodata" in report.facts:
-        hint = f"mkdir -p {quote(directory)}; chown {quote(report.user)} {quote(directory)}; apply section 2.2.1"
+    if not is_directory(report.facts, report.data):
+        hint = f"mkdir -p {quote(directory)}; chown {quote(report.member.user)} {quote(directory)}; apply section 2.2.1"
         yield report.finding("the data directory is missing", f"{directory} does not exist", hint)
         return
-    if "writable" not in report.facts:
-        evidence = f"{directory} cannot be written (owner {report.facts.get('owner', 'unknown')})"
+    if report.facts.need(DeniedPaths("", (directory,))):
+        evidence = f"{directory} cannot be written (owner {report.facts.need(PathStatus(directory)).owner})"
         yield report.finding("the data directory cannot be written", evidence, "check its file system and its owner")
     files = (*report.files, *report.txn_files)
     owners = Counter(file.owner for file in files)
     if len(owners) > 1:
         stores = " ".join(map(quote, report.stores))
         evidence = f"files in {stores} belong to {', '.join(sorted(owners))}: several users started it"
-        hint = f"chown -R {quote(report.user)} {stores}; if it must run as another user, set zookeeper.user first"
+        hint = (
+            f"chown -R {quote(report.member.user)} {stores}; if it must run as another user, set zookeeper.user first"
+        )
         yield report.finding("data files have different owners", evidence, hint)
     # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
     snapshots = [file for file in report.files if file.name.startswith("snapshot.")]
     damaged = [damage for file in report.files if file not in snapshots and (damage := file.damage())]
     if snapshots and all(file.damage() for file in snapshots):
         damaged += [str(file.damage()) for file in snapshots]
-    logged = next((line for line in report.complaints if DAMAGED_DATA.search(line)), None)
     damaged_txns = [damage for file in report.txn_files if (damage := file.damage())]
     if damaged or damaged_txns:
         places = ((damaged, report.stores[0]), (damaged_txns, report.stores[-1]))
@@ -214,7 +251,7 @@ def _data(report: MemberReport, quorum: bool) -> Iterator[Finding]:
         # Snapshots are valid without the logs after them, but logs are not without their snapshots.
         hint = _restore(report.stores if damaged else report.stores[-1:], quorum)
         yield report.finding("the data on disk are damaged", evidence + _last_complaint(report), hint)
-    elif logged and not report.running:
+    elif not report.running and (logged := next(filter(DAMAGED_DATA.search, report.complaints), None)):
         hint = _restore(report.stores, quorum)
         if NO_SNAPSHOT in logged:
             hint += (
@@ -238,9 +275,9 @@ def _restore(stores: Sequence[str], quorum: bool) -> str:
 def _ports(report: MemberReport) -> Iterator[Finding]:
     for name in ("client_port", "quorum_port", "election_port"):
         port = getattr(report.site.zookeeper, name)
-        for listener in report.listeners:
+        for listener in listeners(report.facts, [port]):
             config = report.neighbours.get(listener.pid or 0)
-            if listener.port == port and (config or not listener.is_daemon(PROCESS)):
+            if config or not listener.is_daemon(PROCESS):
                 hint = "move it to another port, or stop it if it is unused; then start ZooKeeper (section 1.2)"
                 evidence = f"{listener} listens at port {port} (zookeeper.{name})"
                 if config:
@@ -250,25 +287,29 @@ def _ports(report: MemberReport) -> Iterator[Finding]:
 
 
 def _disk(report: MemberReport) -> Iterator[Finding]:
-    for line in dict.fromkeys(values(report.text, "disk")):
-        free, directory = line.split(" ", 1)
-        if int(free) < PREALLOCATED:
+    for directory, disk in report.disks.items():
+        if disk.available < PREALLOCATED:
             files = report.txn_files if directory == report.txns != report.data else report.files
             used = sum(file.size for file in files) // (1 << 20)
-            evidence = f"{int(free) // 1024} MB free at {directory}, a transaction log needs 64 (version-2: {used} MB)"
+            evidence = (
+                f"{disk.available >> 20} MB free at {directory}, a transaction log needs 64 (version-2: {used} MB)"
+            )
             hint = (
                 "free space; zkCleanup.sh, or autopurge.purgeInterval in zoo.cfg, removes old snapshots and logs. "
                 "Delete nothing in version-2 by hand: its log.* files are the data"
             )
             yield report.finding("the disk is full", evidence, hint)
-    for line in dict.fromkeys(values(report.text, "inodes")):
-        free, directory = line.split(" ", 1)
-        if int(free) < 100:
+        if disk.inodes and disk.free_inodes < 100:
             hint = "remove small files on it, but none in version-2: those are the data"
-            yield report.finding("the disk is full", f"{free} inodes free at {directory}", hint)
+            yield report.finding("the disk is full", f"{disk.free_inodes} inodes free at {directory}", hint)
 
 
 # why a member does not serve, if nothing above explains it
+
+
+def _explanation(report: MemberReport, reports: Reports) -> Iterator[Finding]:
+    explanations = _waiting(report, reports) if report.running else _not_starting(report)
+    yield next(explanations, None) or _unexplained(report)
 
 
 def _not_starting(report: MemberReport) -> Iterator[Finding]:
@@ -282,8 +323,8 @@ def _not_starting(report: MemberReport) -> Iterator[Finding]:
     directories = {name: quote(path) for name, path in directories.items()}  # the hints are commands
     for failure in NOT_STARTING:
         if line := next((line for line in report.complaints if failure.pattern.search(line)), None):
-            yield report.finding(failure.cause, f"log: {mask(line)}", failure.hint.format_map(directories))
-    if report.facts["data_at"] == report.facts["txns_at"]:
+            yield report.finding(failure.cause, f"log: {line}", failure.hint.format_map(directories))
+    if len(report.stores) == 1:
         return
     # ZooKeeper detects these only from 3.4.13 on
     for failure, directory, prefix, files in (
@@ -299,14 +340,15 @@ def _waiting(report: MemberReport, reports: Reports) -> Iterator[Finding]:
     """Yield why a running member does not serve: too few others run, or they cannot reach each other."""
     site = report.site
     voters = [host.name for host in site.having("zookeeper") if not host.observer]
-    running = [name for name, other in reports.items() if other.running and name in voters]
+    processes = _of_others(reports, lambda other: other.running)
+    running = [name for name in voters if processes.get(name)]
     majority = len(voters) // 2 + 1
-    if len(running) < majority:
+    if len(running) + len(reports.keys() - processes.keys()) < majority:
         evidence = f"running: {', '.join(running) or 'none'}; a quorum needs {majority} of {len(voters)}"
         yield report.finding("too few members run", evidence, "start the others (section 1.2)")
     for failure in NOT_SERVING:
         if line := next((line for line in report.complaints if failure.pattern.search(line)), None):
-            yield report.finding(failure.cause, f"log: {mask(line)}", failure.hint)
+            yield report.finding(failure.cause, f"log: {line}", failure.hint)
     names = {str(other.host.myid): name for name, other in reports.items()}
     channels = (re.search(r"Cannot open channel to (\d+) at", line) for line in report.complaints)
     ids = sorted({match[1] for match in channels if match})
@@ -321,7 +363,7 @@ def _unexplained(report: MemberReport) -> Finding:
     if report.running:
         evidence = f"process {report.running[0]} runs but does not serve{last}"
         return report.finding("unknown cause", evidence, "read its log (section 1.2), from 'Reading configuration' on")
-    if pid := report.facts.get("pidfile"):
+    if pid := report.noted_pid:
         evidence = (
             f"{pid_file(report.site)} contains {pid}, but there is no such process: ZooKeeper ended without "
             f"zkServer.sh stop (it was killed, it crashed, or the host restarted){last}"
@@ -335,12 +377,12 @@ def _last_complaint(report: MemberReport) -> str:
     return f"; last warning in its log: {report.complaints[-1]}" if report.complaints else ""
 
 
-def _clocks(reports: Reports) -> Iterator[Finding]:
+def _clocks(outputs: Mapping[str, Output]) -> Iterator[Finding]:
     """Yield a finding for each clock that differs from the median clock by more than `SKEW` seconds.
 
     Each clock's offset is measured as an interval; a clock is reported only if the whole interval exceeds that limit.
     """
-    bounds = {name: ahead(report.output) for name, report in reports.items()}
+    bounds = {name: ahead(output) for name, output in outputs.items() if output.ok}
     if not bounds:
         return
     least, most = (sorted(side)[len(bounds) // 2] for side in zip(*bounds.values(), strict=True))

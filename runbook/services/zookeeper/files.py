@@ -11,56 +11,43 @@ Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; FileTxnSnapLog.java.
 from __future__ import annotations
 
 import posixpath
+import re
 import shlex
 import stat
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from runbook.facts import HostFacts
+from runbook.facts.files import FileText, HostFile, Listing, PathStatus, text_of
+from runbook.facts.users import DeniedPaths, UserName, reader_name
 from runbook.findings import Finding
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.hashing import sha256
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
+from runbook.services.zookeeper.member import HostMember, entries, is_directory
 from runbook.services.zookeeper.process import UNIT_FILE
-from runbook.steps.move_me import started_at
+from runbook.site import Site
+from runbook.steps.services import started_at
 from runbook.wording import first
 
-# Only options of the virtual machine and the level of the log are printed: other values may be passwords.
-READ_FILES = rf"""
-read_files() {{
-  for _file in "$conf/zookeeper-env.sh" "$conf/java.env" "$conf/log4j.properties" "$conf/logback.xml" \
-    "$conf"/*jaas*.conf "$home/bin/zkEnv.sh" "$home/bin/zkServer.sh" {UNIT_FILE}.d/*.conf; do
+_SETTINGS = ("zookeeper-env.sh", "java.env", "log4j.properties", "logback.xml")
+_SCRIPTS = ("bin/zkEnv.sh", "bin/zkServer.sh")
+_JAAS, _DROP_INS = "*jaas*.conf", f"{UNIT_FILE}.d"
+_OPTIONS = "-X[A-Za-z0-9:+=._-]+|ZK_SERVER_HEAP=[0-9]+|rootLogger=[A-Z]+"
+"""Only options of the virtual machine and the level of the log are noted and shown: other values may be passwords."""
+
+# An incomplete file would show changes that did not happen.
+_NOTE = r"""
+note_files() {{
+  for _file in {paths} "$conf"/{jaas} {drop_ins}/*.conf; do
     [ -f "$_file" ] || continue
-    _options=$(sed 's/#.*//' "$_file" |
-      grep -aoE -e '-X[[:alnum:]:+=._-]+|ZK_SERVER_HEAP=[0-9]+|rootLogger=[A-Z]+' | tr '\n' ,)
-    echo "$1=$(sha256sum < "$_file" | cut -c 1-64) $(stat -L -c %.Y "$_file") ,$_options $_file"
+    _options=$(sed 's/#.*//' "$_file" | grep -aoE -e '{options}' | tr '\n' ,)
+    echo "started_with=$(sha256sum < "$_file" | cut -c 1-64) $(stat -L -c %.Y "$_file") ,$_options $_file"
   done
 }}
-"""
-"""Defines the sh function `read_files KEY`, which prints a line for each `ReadFile`."""
-
-_PROBE = r"""
-read_files read
-cat {started_with} 2>/dev/null
-user=$(member_user); echo "user=$user"; echo "running_user=$(running_user)"
-for p in "$conf/zookeeper-env.sh" "$conf/java.env" "$conf/log4j.properties" "$conf/logback.xml" \
-  "$data/version-2" "$txns" "$txns/version-2" "$logs" "${{pids%/*}}"; do
-  [ ! -e "$p" ] || stat -L -c 'access=%a %U %n' "$p"
-done
-stat -L -c 'installer=%U' "$home" 2>/dev/null
-if ! id -u "$user" >/dev/null 2>&1; then echo "nouser=$user"
-elif [ "$user" != "$(id -un)" ]; then
-  denied() {{
-    test=$1; shift
-    for p; do shift; [ ! -e "$p" ] || set -- "$@" "$p"; done
-    (cd / && as_user "$user" sh -c 'for p; do test "$0" "$p" || echo "denied=$p"; done' "$test" "$@")
-  }}
-  for d in "$data" "$txns"; do if [ -d "$d/version-2" ]; then denied -w "$d/version-2"; else denied -w "$d"; fi; done
-  denied -w "$txns"/version-2/log.* "${{pids%/*}}" "$logs" "$logs/zookeeper.out" "$logs/zookeeper.log" \
-    "$logs/zookeeper-$user"-*
-  denied -r "$conf/zoo.cfg" "$data"/version-2/*
-  pid_of >/dev/null || denied -w "$pids"
-fi
+mkdir -p {state} && (umask 077; note_files > {file}.new) && mv -f {file}.new {file} || rm -f {file}
 """
 
 
@@ -69,9 +56,20 @@ def started_with() -> str:
     return state_path("zookeeper-started-with")
 
 
-def probe() -> str:
-    """Return the sh text that prints what `MemberFiles` reads. It needs `process.functions`."""
-    return READ_FILES + _PROBE.format(started_with=started_with())
+def note_files(site: Site) -> str:
+    """Return the sh text that writes `started_with` after a start. It needs `process.functions`."""
+    paths = shlex.join([*_settings(site), *_scripts(site)])
+    return _NOTE.format(
+        paths=paths, jaas=_JAAS, drop_ins=_DROP_INS, options=_OPTIONS, state=state_path(), file=started_with()
+    )
+
+
+def _settings(site: Site) -> list[str]:
+    return [f"{site.zookeeper.conf_dir}/{name}" for name in _SETTINGS]
+
+
+def _scripts(site: Site) -> list[str]:
+    return [f"{site.zookeeper.home}/{name}" for name in _SCRIPTS]
 
 
 @dataclass(frozen=True)
@@ -83,12 +81,17 @@ class ReadFile:
     options: tuple[str, ...]
 
     @classmethod
-    def all_of(cls, output: str, key: str) -> dict[str, ReadFile]:
-        """Return the files that `read_files KEY` printed, by path."""
-        lines = (line.split(" ", 3) for line in values(output, key))
+    def of(cls, file: HostFile) -> ReadFile:
+        """Describe a file as `note_files` does."""
+        return cls(sha256(file.data), file.modified, tuple(re.findall(_OPTIONS, re.sub("#.*", "", file.text))))
+
+    @classmethod
+    def noted(cls, text: str) -> dict[str, ReadFile]:
+        """Return the files in the text of `started_with`, by path."""
+        rows = re.findall(r"(?m)^started_with=(\S+) ([0-9.]+) (\S+) (.*)$", text)
         return {
-            path: cls(sha256, float(modified), tuple(filter(None, options.split(","))))
-            for sha256, modified, options, path in lines
+            path: cls(digest, float(modified), tuple(filter(None, options.split(","))))
+            for digest, modified, options, path in rows
         }
 
 
@@ -106,14 +109,22 @@ class FileChange:
 
 @dataclass(frozen=True)
 class MemberFiles:
-    """The output of `probe`, after that of `CommandService.probe`."""
+    """The files of a member. The methods raise FactUnknown."""
 
-    output: str
+    member: HostMember
+
+    @classmethod
+    def read(cls, site: Site, host: HostFacts) -> MemberFiles:
+        """Begin to read the files on a host."""
+        paths = (started_with(), *_settings(site), *_scripts(site))
+        listings = map(Listing, (site.zookeeper.conf_dir, _DROP_INS))
+        host.load([*HostMember.needed_facts(site), *map(FileText, paths), *listings])
+        return cls(HostMember(site, host))
 
     @property
     def user(self) -> str:
         """The user as which the member must start."""
-        return facts(self.output).get("user", "root")
+        return self.member.user
 
     def changes(self, allowed: Collection[str]) -> list[FileChange]:
         """Return the changes of files whose names are not `allowed`, in which `*` and `?` are wildcards."""
@@ -124,8 +135,12 @@ class MemberFiles:
         ]
 
     def _changes(self) -> Iterator[FileChange]:
-        current, earlier = ReadFile.all_of(self.output, "read"), ReadFile.all_of(self.output, "started_with")
-        started = started_at(facts(self.output))
+        site, host, process = self.member.site, self.member.host, self.member.process
+        further = [*entries(host, site.zookeeper.conf_dir, _JAAS), *entries(host, _DROP_INS, "*.conf")]
+        paths = [*_settings(site), *_scripts(site), *(file.path for file in further)]
+        current = {file.path: ReadFile.of(file) for file in host.existing(map(FileText, paths)) if file.kind == "file"}
+        earlier = ReadFile.noted(text_of(host, started_with()) or "")
+        started = started_at(host, process) if process else None
         for path, file in current.items():
             waits = started is not None and file.modified > started
             if not earlier:
@@ -140,10 +155,12 @@ class MemberFiles:
 
     def obstacle(self) -> tuple[str, str] | None:
         """Return message and hint if the member could not run as its user."""
-        if "nouser" in facts(self.output):
+        if self.user == reader_name(self.member.host):
+            return None
+        if self.member.host.value(UserName(self.user)) is None:
             hint = f"create it (useradd --system {self.user}), or set zookeeper.user to an existing user"
             return f"the user {self.user}, as which ZooKeeper must run, does not exist", hint
-        if not (denied := list(dict.fromkeys(values(self.output, "denied")))):
+        if not (denied := self._denied()):
             return None
         # Other programs may share the remaining directories, so only version-2 is changed with all its files.
         data = dict.fromkeys("".join(path.partition("/version-2")[:2]) for path in denied if "/version-2" in path)
@@ -151,6 +168,27 @@ class MemberFiles:
         commands = [shlex.join(["chown", "-R", self.user, *data])] if data else []
         commands += [shlex.join(["chown", self.user, *others])] if others else []
         return f"the user {self.user} has no access to {first(denied, 5)}", " && ".join(commands)
+
+    def _denied(self) -> list[str]:
+        """Return the existing paths that the user must write or read, and may not."""
+        member = self.member
+        site, host, logs = member.site, member.host, member.site.zookeeper.log_dir
+        snapshots, transactions = (f"{directory}/version-2" for directory in self._stores)
+        host.load([*map(Listing, (snapshots, transactions, logs)), *map(PathStatus, (snapshots, transactions))])
+        stores = [path if is_directory(host, path) else posixpath.dirname(path) for path in (snapshots, transactions)]
+        places = [*stores, site.zookeeper.pid_dir, logs, *([] if member.process else [pid_file(site)])]
+        written = [*host.existing(map(PathStatus, places)), *entries(host, transactions, "log.*")]
+        for pattern in ("zookeeper.out", "zookeeper.log", f"zookeeper-{self.user}-*"):
+            written += entries(host, logs, pattern)
+        readable = [*host.existing([PathStatus(zoo_cfg_path(site))]), *entries(host, snapshots)]
+        paths = (tuple(file.path for file in files if file.kind != "link") for files in (written, readable))
+        return list(host.need(DeniedPaths(self.user, *paths)))
+
+    @property
+    def _stores(self) -> tuple[str, str]:
+        """The site's data directory, and the directory of the transaction logs."""
+        data_dir = self.member.site.zookeeper.data_dir
+        return data_dir, self.member.files.path_of("dataLogDir") or data_dir
 
     def findings(self, host: str, allowed: Collection[str]) -> Iterator[Finding]:
         """Yield the changed files, and the files and directories with a wrong owner or mode."""
@@ -162,15 +200,26 @@ class MemberFiles:
             yield Finding(host, "foreign change of a file", f"{change} after {when}", hint)
         if obstacle := self.obstacle():
             yield Finding(host, "ZooKeeper cannot start as its user", *obstacle)
-        reported = facts(self.output)
-        owners = {"root", "zookeeper", self.user, reported.get("running_user"), reported.get("installer")}
-        for line in dict.fromkeys(values(self.output, "access")):
-            mode, owner, path = line.split(" ", 2)
-            if int(mode, 8) & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH:
-                yield Finding(host, "any user may write a file", f"{path} has mode {mode}", f"chmod o-w {quote(path)}")
-            if owner not in owners:
-                evidence = f"{path} belongs to {owner}, and ZooKeeper runs as {self.user}"
-                yield Finding(host, "a file has a foreign owner", evidence, shlex.join(["chown", self.user, path]))
+        yield from self._permissions(host)
+
+    def _permissions(self, name: str) -> Iterator[Finding]:
+        site, host = self.member.site, self.member.host
+        data, txns = self._stores
+        places = [f"{data}/version-2", txns, f"{txns}/version-2", site.zookeeper.log_dir, site.zookeeper.pid_dir]
+        statuses = [PathStatus(path) for path in dict.fromkeys([*_settings(site), *places])]
+        home = PathStatus(site.zookeeper.home)
+        host.load([*statuses, home])
+        owners = {"root", "zookeeper", self.user, *(file.owner for file in host.existing([home]))}
+        if self.member.process is not None:
+            owners.add(self.member.process.user)
+        for file in host.existing(statuses):
+            path = file.path
+            if file.kind != "link" and file.mode & (stat.S_IWOTH | stat.S_ISVTX) == stat.S_IWOTH:
+                evidence = f"{path} has mode {file.mode:o}"
+                yield Finding(name, "any user may write a file", evidence, f"chmod o-w {quote(path)}")
+            if file.owner not in owners:
+                evidence = f"{path} belongs to {file.owner}, and ZooKeeper runs as {self.user}"
+                yield Finding(name, "a file has a foreign owner", evidence, shlex.join(["chown", self.user, path]))
 
 
 def _difference(earlier: Collection[str], current: Collection[str]) -> str:

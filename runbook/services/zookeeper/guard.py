@@ -56,6 +56,8 @@ class MemberGuard:
         if host not in running:
             return CheckOutcome(False, f"{host}: could not read myid and zoo.cfg", hint="check that SSH reaches it")
         shown, missing = running[host], []
+        if shown.problem:
+            return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host")
         if myid_path(site) not in pending and shown.myid != str(member.myid):
             missing.append(f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}")
         differences = member_differences(

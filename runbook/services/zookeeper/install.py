@@ -10,17 +10,20 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileDigest, FileText, Listing, PathStatus, text_of
+from runbook.facts.users import UserName
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import ANYTHING, Change, Step
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, heredoc, quote
+from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.config import pid_file
-from runbook.services.zookeeper.process import JAVA
+from runbook.services.zookeeper.member import HostMember, has_java
 from runbook.site import Site, zookeeper_archive
 from runbook.steps import saved
 
@@ -40,18 +43,6 @@ autopurge.purgeInterval=24
 autopurge.snapRetainCount=30
 4lw.commands.whitelist=srvr,ruok,mntr,conf,stat
 admin.enableServer=false
-"""
-
-_PROBE = r"""
-echo "installed=$(cat "$home/{marker}" 2>/dev/null)"
-[ ! -f "$home/{marker}" ] || exit 0
-if [ -e "$home" ] && [ -n "$(ls -A "$home")" ]; then echo occupied=yes; fi
-for d in "$data" "$txns"; do [ -z "$(ls -A "$d/version-2" 2>/dev/null)" ] || echo "data=$d/version-2"; done
-member_processes | sed 's/^/runs=/'
-! has_java "$conf" || echo java=yes
-user=$(member_user); id -u "$user" >/dev/null 2>&1 || echo "nouser=$user"
-s=$(sha256sum 2>/dev/null < {archive}) || s=
-echo "staged=${{s%% *}}"
 """
 
 # The installation is prepared beside its place and renamed, so an interrupted one leaves no home. zkServer.sh reads
@@ -104,18 +95,24 @@ class Installation(Step):
         archive = self.site.artifact(self.site.zookeeper.artifact)
         return Upload(archive.file, archive.sha256, artifact_path(archive.sha256, archive.file.name))
 
-    def probe(self) -> str:
-        return process.functions(self.site) + JAVA + _PROBE.format(marker=MARKER, archive=quote(self._upload.remote))
+    @property
+    def _marker(self) -> FileText:
+        return FileText(f"{self.site.zookeeper.home}/{MARKER}")
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (self._marker,)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current, upload = facts(state), self._upload
-        if current["installed"] == upload.sha256:
+        host, upload = host_of(state), self._upload
+        installed = (text_of(host, self._marker.path) or "").strip()
+        if installed == upload.sha256:
             return None
-        if refusal := self._refusal(state):
+        if refusal := self._refusal(host, installed):
             raise StepFailed(*refusal)
         if version := zookeeper_archive.version(upload.local):
             require_hop(Component.ZOOKEEPER, "", version)
-        uploads = () if current["staged"] == upload.sha256 else (upload,)
+        uploads = () if host.value(FileDigest(upload.remote)) == upload.sha256 else (upload,)
         summary = f"{'upload and ' if uploads else ''}install {upload.local.name}"
         diff = f"+{self.site.zookeeper.home}: {upload.local.name}\n"
         return Change(summary, diff, observed=version, uploads=uploads)
@@ -131,23 +128,25 @@ class Installation(Step):
                 return CheckOutcome(False, text, hint="name an archive of the same minor version", final=True)
         return CheckOutcome(True, f"no member serves with another minor version than {version}")
 
-    def _refusal(self, state: str) -> tuple[str, str] | None:
-        current, zookeeper = facts(state), self.site.zookeeper
+    def _refusal(self, host: HostFacts, installed: str) -> tuple[str, str] | None:
+        member, zookeeper = HostMember(self.site, host), self.site.zookeeper
         keep = f"to use the existing installation, remove {zookeeper.artifact} from artifacts"
-        if current["installed"]:
-            message = f"{zookeeper.home} was installed from another archive (SHA-256 {current['installed'][:12]}…)"
+        if installed:
+            message = f"{zookeeper.home} was installed from another archive (SHA-256 {installed[:12]}…)"
             return f"{message}, and the runbook does not upgrade ZooKeeper", f"name that archive again; or, {keep}"
-        if "occupied" in current:
+        home = host.value(PathStatus(zookeeper.home))
+        if home is not None and (home.kind == "file" or host.value(Listing(zookeeper.home))):
             return f"{zookeeper.home} is not empty", f"set zookeeper.home to a new directory; or, {keep}"
-        if data := values(state, "data"):
+        stores = [f"{path}/version-2" for path in (zookeeper.data_dir, member.data_log_dir)]
+        if data := [store for store in stores if host.value(Listing(store))]:
             hint = f"{keep} and set zookeeper.home to it; if no client needs its znodes, stop it and move that away"
             return f"{data[0]} has the data of another installation", hint
-        if "runs" in current:
+        if member.candidates:
             hint = f"stop it if no client or quorum needs it; or, {keep}"
-            return f"process {current['runs']} is another ZooKeeper with this zoo.cfg", hint
-        if "nouser" in current:
-            return f"the user {current['nouser']} does not exist", f"create it: useradd --system {current['nouser']}"
-        return None if "java" in current else NO_JAVA
+            return f"process {member.candidates[-1].pid} is another ZooKeeper with this zoo.cfg", hint
+        if host.value(UserName(member.user)) is None:
+            return f"the user {member.user} does not exist", f"create it: useradd --system {member.user}"
+        return None if has_java(host, zookeeper.conf_dir) else NO_JAVA
 
     def script(self, change: Change) -> str:
         environment = f"ZOO_LOG_DIR={quote(self.site.zookeeper.log_dir)}\nZOOPIDFILE={quote(pid_file(self.site))}\n"
@@ -164,12 +163,17 @@ class Installation(Step):
 class SavedInstallation(Installation):
     """ZooKeeper from the parameter `software`. An existing installation stays: the archive was made from one."""
 
-    def probe(self) -> str:
-        script = quote(f"{self.site.zookeeper.home}/bin/zkServer.sh")
-        return f"[ ! -f {script} ] || {{ echo exists=yes; exit 0; }}\n{super().probe()}"
+    @property
+    def _script(self) -> PathStatus:
+        return PathStatus(f"{self.site.zookeeper.home}/bin/zkServer.sh")
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (self._script,)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if "exists" in facts(state):
+        script = host_of(state).value(self._script)
+        if script is not None and script.kind == "file":
             return None
         if defect := zookeeper_archive.defect(self._upload.local):  # without a jar, its version cannot be judged
             hint = f"add Apache's archive under `artifacts` as `{self.site.zookeeper.artifact}`"

@@ -1,4 +1,6 @@
-"""The process of a member on its host: how it is found, as which user it runs, and what starts it.
+"""The sh functions with which scripts that change a member find its process, its user, and what starts it.
+
+They decide as member.py does, but at the moment of the change.
 
 Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; proc(5); systemd.unit(5) of systemd 219.
 """
@@ -6,7 +8,7 @@ Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; proc(5); systemd.unit(5) o
 from __future__ import annotations
 
 from runbook.remote.ssh.shell import quote
-from runbook.services.zookeeper.config import PROCESS, SETTING, pid_file, zoo_cfg_path
+from runbook.services.zookeeper.config import PROCESS, pid_file, zoo_cfg_path
 from runbook.site import Site
 from runbook.steps import CommandService
 
@@ -27,36 +29,9 @@ config_of() {
 """
 """Defines the sh function `config_of PID`: the real path of the zoo.cfg of a process, which is its last argument."""
 
-BOOT_STARTERS = r"""
-boot_starters() {
-  _start='^[^#]*(zkServer\.sh|zookeeper-server["[:space:]])'
-  grep -lsE "$_start" /etc/systemd/system/*.wants/*.service
-  grep -LsE "$_start" /etc/systemd/system/*.wants/zookeeper.service /etc/systemd/system/*.wants/zookeeper-server.service
-  for _file in /etc/rc3.d/S*zookeeper*; do [ ! -x "$_file" ] || echo "$_file"; done
-  [ ! -x /etc/rc.local ] || grep -lsE "$_start" /etc/rc.local
-  grep -lsE "^@reboot${_start#^}" /etc/crontab /etc/cron.d/* /var/spool/cron/* /var/spool/cron/crontabs/*
-  return 0
-}
-"""
-"""Defines the sh function `boot_starters`, which prints the files that start ZooKeeper at boot.
-
-These are enabled units and init scripts, rc.local, and crontabs.
-"""
-
-JAVA = r"""
-has_java() {
-  grep -qsE '^[^#]*JAVA_HOME=' "$1/zookeeper-env.sh" "$1/java.env" ||
-    (PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v java >/dev/null)
-}
-"""
-"""Defines the sh function `has_java CONF_DIR`: whether zkServer.sh finds Java without the variables of a login."""
-
-# systemd 219 takes the only daemon that rc.local leaves for the main process of rc-local.service (GuessMainPID). A
-# restart of that unit would run all of rc.local again.
+# The rules are those of `member.unit_of` and `HostMember`.
 _MEMBER = r"""
 conf={conf}; home={home}; data={data}; logs={logs}; pids={pids}
-txns=; [ ! -r {zoo_cfg} ] || txns=$(setting dataLogDir {zoo_cfg})
-txns=$(absolute "${{txns:-$data}}")
 member_processes() {{
   for _pid in $(host_processes {process}); do
     if _own=$(config_of "$_pid") && [ "$_own" = "$(readlink -f {zoo_cfg})" ]; then echo "$_pid"; fi
@@ -68,7 +43,8 @@ last_user() {{
 }}
 member_user() {{ {user}; }}
 unit_of() {{
-  _pid=$1; _unit=$(sed -n 's,.*/\([^/]*\.service\)$,\1,p' "/proc/$_pid/cgroup" 2>/dev/null | tail -n 1)
+  _pid=$1
+  _unit=$(sed -nE 's,^[0-9]*:(name=systemd)?:.*/([^/]*\.service)$,\2,p' "/proc/$_pid/cgroup" 2>/dev/null | head -n 1)
   case $_unit in
     (''|rc-local.service) return 1;;
     (*[Zz]oo[Kk]eeper*) echo "$_unit";;
@@ -89,7 +65,7 @@ has_own_unit() {{ grep -qsxF {own_unit} {unit_file}; }}
 def functions(site: Site) -> str:
     """Return the sh text that defines, besides `CommandService.functions`:
 
-    - `$conf`, `$home`, `$data`, `$txns` (dataLogDir, or else dataDir), `$logs`, and the pid file `$pids`.
+    - `$conf`, `$home`, `$data`, `$logs`, and the pid file `$pids`.
     - `member_processes`: the ids of the host's processes that run with the site's zoo.cfg, whatever the pid file has.
     - `pid_of`, which also finds a member that a unit runs in the foreground, without a pid file.
     - `last_user`: the user of the process. For a stopped member, the owner of the newest file that it wrote.
@@ -110,9 +86,18 @@ def functions(site: Site) -> str:
         own_unit=quote(OWN_UNIT),
         unit_file=UNIT_FILE,
     )
-    return CommandService("zookeeper", (), (), pid_file(site), PROCESS).functions + SETTING + CONFIG_OF + member
+    return CommandService("zookeeper", (), (), pid_file(site), PROCESS).functions + CONFIG_OF + member
 
 
 def make_directory(path: str, owner: str) -> str:
     """Return the sh command that creates a directory if it is missing. `owner` is already quoted."""
     return f"[ -d {quote(path)} ] || {{ mkdir -p {quote(path)} && chown {owner} {quote(path)}; }}"
+
+
+JAVA = r"""
+has_java() {
+  grep -qsE '^[^#]*JAVA_HOME=' "$1/zookeeper-env.sh" "$1/java.env" ||
+    (PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v java >/dev/null)
+}
+"""
+"""Defines the sh function `has_java CONF_DIR`: whether zkServer.sh finds Java without the variables of a login."""

@@ -10,32 +10,25 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts.files import FileText, RealPath
+from runbook.facts.processes import Process, ProcessDetails
+from runbook.facts.system import ProgramPath
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.common.daemon.hiding import hidden
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery, NextStart
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.zookeeper.config import PROCESS, zoo_cfg_path
-from runbook.site import Site
+from runbook.services.zookeeper.member import HostMember, config_of, is_directory
+from runbook.steps.services import started_at
 
 QUERY = LaunchQuery("zookeeper", "java", f".*{PROCESS}", ".*/(zkServer[.]sh|java)")
 
-PROBE = r"""
-if launch_pid=$(pid_of); then
-
-  for f in "$conf/zookeeper-env.sh" "$conf/java.env" "$home/conf/zookeeper-env.sh" "$home/conf/java.env" \
-    "$home/bin/zkServer.sh" "$home/bin/zkEnv.sh" "$home/libexec/zkEnv.sh"; do file_text "$f" || :; done
-  [ ! -d "$home/conf" ] || echo "script_conf=$home/conf"
-  f=$(config_of "$launch_pid") && [ "$f" != "$(readlink -f "$conf/zoo.cfg")" ] && echo "other_config=$f"
-  [ "$(readlink "/proc/$launch_pid/exe")" = "$(readlink -f "$(command -v java)")" ] || echo other_java=yes
-fi
-"""
-"""The sh text whose output `MemberRestart` reads. It needs `process.functions`."""
-
+_ENVIRONMENT_FILES = ("zookeeper-env.sh", "java.env")
+_SCRIPTS = ("bin/zkServer.sh", "bin/zkEnv.sh", "libexec/zkEnv.sh")
 _FLAGS = ("SERVER_JVMFLAGS", "JVMFLAGS")
 _VARIABLES = re.compile(
     r"ZOO_\w+|ZOOCFGDIR|ZOOPIDFILE|ZK_SERVER_HEAP|JMX\w+|JAVA_HOME|JAVA_TOOL_OPTIONS|(JDK)?_JAVA_OPTIONS|CLASSPATH"
@@ -60,24 +53,24 @@ class MemberRestart:
     lost: tuple[str, ...]
 
     @classmethod
-    def read(cls, site: Site, state: str, unit: str, edited: bool) -> MemberRestart:
-        """Compare the process in the output of PROBE with a start by `unit`, or by zkServer.sh if that is empty.
+    def read(cls, member: HostMember, unit: str, edited: bool) -> MemberRestart:
+        """Compare the process of a member with a start by `unit`, or by zkServer.sh if that is empty.
 
         `edited`: whether a file of ZooKeeper is newer than the process. Raises StepFailed if the process is unknown.
         """
-        launch, present = QUERY.read(state), facts(state)
-        launch.require_known()
-        if (process := launch.process) is None:
+        site, running = member.site, member.process
+        launch = _launch(member, running) if running else None
+        if running is None or launch is None or (process := launch.process) is None:
             raise StepFailed("could not read the command line of ZooKeeper", "check the host, then run this again")
-        same_starter = unit == present.get("unit", "")
+        same_starter = unit == member.unit
         edited = same_starter and (edited or (bool(unit) and not launch.unchanged))
-        start = _Start(site, state, launch, process, launch.next_start if unit else None)
+        start = _Start(member, launch, process, launch.next_start if unit else None)
         inherited = {} if unit else start.needs(edited)
         missing, is_certain = start.lacks(inherited)
         if same_starter and not edited and not is_certain:  # the same files computed them for the process
             missing = {}
-        if "other_config" in present:
-            missing[f"the configuration {present['other_config']} (expected {zoo_cfg_path(site)})"] = False
+        if (other := config_of(member.host, running)) and not member.is_config(other):
+            missing[f"the configuration {other} (expected {zoo_cfg_path(site)})"] = False
         if start.unit is not None:
             if site.zookeeper.user is None and same_starter:
                 missing |= dict.fromkeys(launch.lost(options=False), False)
@@ -95,12 +88,28 @@ class MemberRestart:
         return "".join(f"export {name}={quote(value)}\n" for name, value in self.inherited.items())
 
 
+def _launch(member: HostMember, process: ProcessDetails) -> Launch:
+    """Return the launch of a process, with the files that zkServer.sh may read. Raises StepFailed if it is unknown."""
+    host, zookeeper = member.host, member.site.zookeeper
+    paths = [f"{conf}/{name}" for conf in (zookeeper.conf_dir, f"{zookeeper.home}/conf") for name in _ENVIRONMENT_FILES]
+    paths += [f"{zookeeper.home}/{name}" for name in _SCRIPTS]
+    host.load([*QUERY.needed_facts, *map(FileText, paths)])
+    launch = QUERY.read(host, process.pid)
+    launch.require_known()
+    files = {file.path: file for file in host.existing(map(FileText, paths)) if file.kind == "file"}
+    return replace(
+        launch,
+        files={**launch.files, **{path: file.text for path, file in files.items()}},
+        absent=launch.absent | (set(paths) - files.keys()),
+        unchanged=launch.unchanged and all(file.changed <= started_at(host, process) for file in files.values()),
+    )
+
+
 @dataclass(frozen=True, repr=False)
 class _Start:
     """The next start of `process`, by `unit` or else by zkServer.sh."""
 
-    site: Site
-    state: str
+    member: HostMember
     launch: Launch
     process: DaemonProcess
     unit: NextStart | None
@@ -119,7 +128,7 @@ class _Start:
         }
         if "CLASSPATH" in needed:
             needed["CLASSPATH"] = ":".join(dict.fromkeys(needed["CLASSPATH"].split(":")))
-        if "other_java" in facts(self.state) and self.process.arguments[0] == "java" and "PATH" in environment:
+        if self.process.arguments[0] == "java" and "PATH" in environment and self._has_other_java():
             needed["PATH"] = environment["PATH"]
         for name in _FLAGS:
             words = [word for word in environment.get(name, "").split() if _hidden(word) in wanted]
@@ -127,19 +136,26 @@ class _Start:
                 needed[name] = " ".join(reversed(dict.fromkeys(reversed(words))))  # the last one counts
         return needed
 
+    def _has_other_java(self) -> bool:
+        """Return whether the process runs another program than the `java` that a script would find."""
+        host = self.member.host
+        java = host.value(ProgramPath("java"))
+        return java is None or host.need(RealPath(java)) != host.need(Process(self.process.pid)).program
+
     def lacks(self, inherited: Mapping[str, str]) -> tuple[dict[str, bool], bool]:
         """Return the missing settings, each with whether it gets another value; and whether the start is known."""
         command = self.unit.arguments if self.unit else ()
         by_script = not any(PROCESS in word for word in command)
-        shell = Shell(self.launch.files, frozenset(values(self.state, "launch_absent")))
+        shell = Shell(self.launch.files, self.launch.absent)
         shell.export(self.unit.environment if self.unit else inherited, "")
         words, scripts = list(command), ""
         if by_script:
-            conf = self.site.zookeeper.conf_dir
-            if "ZOOCFGDIR" not in self.process.environment:
-                conf = facts(self.state).get("script_conf", conf)
-            shell.source(f"{conf}/zookeeper-env.sh")
-            shell.source(f"{conf}/java.env")
+            zookeeper = self.member.site.zookeeper
+            conf = f"{zookeeper.home}/conf"
+            if "ZOOCFGDIR" in self.process.environment or not is_directory(self.member.host, conf):
+                conf = zookeeper.conf_dir
+            for name in _ENVIRONMENT_FILES:
+                shell.source(f"{conf}/{name}")
             words = [word for name in _FLAGS for word in shell.variables.get(name, "").split()]
             texts = [text for path, text in shell.files.items() if path.endswith(("/zkServer.sh", "/zkEnv.sh"))]
             scripts = re.sub(r"""(?m)^\s*(#|echo ).*|["']""", "", "\n".join(texts))

@@ -2,55 +2,30 @@
 
 from __future__ import annotations
 
-import base64
+import re
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 
 from runbook.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.files import FileText, PathStatus, text_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import COMMAND_OF, values
-from runbook.remote.ssh.shell import facts, quote
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.machines import MachineReport
-from runbook.services.zookeeper import process
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
-    PROCESS,
     ZooCfg,
     could_split,
     myid_path,
-    names_probe,
-    pid_file,
     running_differences,
     server_lines,
     zoo_cfg_path,
 )
+from runbook.services.zookeeper.member import HostMember, entries
 from runbook.site import HostParameters, Site
-from runbook.steps import CommandService
-from runbook.steps.move_me import started_at
-
-
-def of_dynamic_file(zoo_cfg: str, command: str) -> str:
-    """Return the sh text that runs `command` with `$f` set to zoo.cfg's dynamic file, if that file is readable."""
-    return f"""\
-f=$(setting dynamicConfigFile {zoo_cfg})
-if [ -n "$f" ]; then
-  f=$(absolute "$f")
-  if [ -r "$f" ]; then {command}; fi
-fi
-"""
-
-
-PRINT_DYNAMIC = 'echo "dynamic=$(base64 -w 0 < "$f")"'
-
-# A backup keeps the modification time of its original (`cp -p`); its own ctime is when the original was replaced.
-_PRINT_BACKUPS = """\
-for f in {backups}/*{path}; do
-  if [ -n "$pid" ] && [ -r "$f" ]; then echo "backup=$(stat -c '%.Y %.Z' "$f") $(base64 -w 0 < "$f")"; fi
-done
-"""
+from runbook.steps.services import file_times, started_at
 
 
 @dataclass(frozen=True)
@@ -69,45 +44,37 @@ class RunningMember:
     `myid`: the content of that file. `started_with`: the zoo.cfg that the process read, if the runbook has replaced it
     since. ZooKeeper 3.4 does not report the members with which it runs. `outdated`: myid or zoo.cfg was written after
     the process started. `unnamed`: a process runs with its zoo.cfg, but the pid file does not name it.
+    `problem`: why a host that answers could not be read. The other fields then show nothing.
     """
 
     pid: str
-    command: str
+    command: str = field(repr=False)
     config: ZooCfg
     has_served: bool = False
     myid: str = ""
     started_with: ZooCfg | None = None
     outdated: bool = False
     unnamed: bool = False
-
-    @staticmethod
-    def probe(site: Site) -> str:
-        """Return the sh text that prints what `parse` reads."""
-        path, epoch = quote(zoo_cfg_path(site)), quote(f"{site.zookeeper.data_dir}/version-2/currentEpoch")
-        daemon = CommandService("zookeeper", (), (), pid_file(site), PROCESS, (zoo_cfg_path(site), myid_path(site)))
-        probe = process.functions(site) + daemon.probe().removeprefix(daemon.functions)  # with the member's `pid_of`
-        return (
-            f'{COMMAND_OF}{probe}if [ -n "$pid" ]; then echo "command=$(command_of "$pid")"; fi\n'
-            f"if grep -qs '[1-9]' {epoch}; then echo served=yes; fi\n"
-            f'echo "myid=$(head -n 1 {quote(myid_path(site))} 2>/dev/null | tr -cd 0-9)"\n'
-            f"{_PRINT_BACKUPS.format(backups=state_path('backup'), path=path)}"
-            '[ -n "$pid" ] || [ -z "$(member_processes)" ] || echo unnamed=yes\n'
-            f'if [ -r {path} ]; then\necho "cfg=$(base64 -w 0 < {path})"\n'
-            f"{of_dynamic_file(path, PRINT_DYNAMIC)}{names_probe(zoo_cfg_path(site), server_lines(site).values())}fi\n"
-        )
+    problem: str = ""
 
     @classmethod
-    def parse(cls, output: str) -> RunningMember:
-        """Parse the output of `probe`."""
-        state = facts(output)
-        config = ZooCfg.parse(base64.b64decode(state.get("cfg", "")), MachineReport.read(output))
-        dynamic = ZooCfg.parse(base64.b64decode(state["dynamic"])) if "dynamic" in state else None
-        pid, command, started = state.get("pid", ""), state.get("command", ""), started_at(state)
-        member = cls(pid, command, config.joined(dynamic), "served" in state, state.get("myid", ""))
-        if started is None:
-            return replace(member, unnamed="unnamed" in state)
-        outdated = any(float(line.partition(" ")[0]) > started for line in values(output, "watched"))
-        return replace(member, started_with=None if dynamic else _read_at(started, output), outdated=outdated)
+    def read(cls, site: Site, host: HostFacts) -> RunningMember:
+        """Read the member of a host. Raises FactUnknown."""
+        epoch, watched = f"{site.zookeeper.data_dir}/version-2/currentEpoch", (zoo_cfg_path(site), myid_path(site))
+        host.load([*HostMember.needed_facts(site), FileText(epoch), *file_times(watched)])
+        member = HostMember(site, host)
+        has_served = re.search("[1-9]", text_of(host, epoch) or "") is not None
+        stopped = cls("", "", member.config, has_served, member.myid)
+        if member.process is None:
+            return replace(stopped, unnamed=bool(member.candidates))
+        started = started_at(host, member.process)
+        return replace(
+            stopped,
+            pid=str(member.process.pid),
+            command=member.process.command,
+            started_with=_replaced_config(member, started),
+            outdated=any(file.modified > started for file in host.existing(map(PathStatus, watched))),
+        )
 
     @property
     def in_force(self) -> ZooCfg:
@@ -137,20 +104,31 @@ class RunningMember:
             return None
 
 
-def _read_at(moment: float, output: str) -> ZooCfg | None:
-    """Return the backup in the output of the probe that was zoo.cfg at `moment`, if there is one."""
-    for line in values(output, "backup"):
-        written, replaced, *content = line.split()
-        if float(written) <= moment < float(replaced):
-            return ZooCfg.parse(base64.b64decode("".join(content)), MachineReport.read(output))
+def _replaced_config(member: HostMember, moment: float) -> ZooCfg | None:
+    """Return the backup that was zoo.cfg at `moment`, if the runbook has replaced a list of members in it since.
+
+    A backup keeps the modification time of its original (`cp -p`); its own ctime is when the original was replaced.
+    """
+    host, path = member.host, member.files.path
+    current = host.value(FileText(path))
+    if member.files.dynamic is not None or (current is not None and current.changed < moment):
+        return None
+    for backup in host.existing(FileText(record.path + path) for record in entries(host, state_path("backup"))):
+        if backup.modified <= moment < backup.changed:
+            return ZooCfg.parse(backup.data, member.config.machine)
     return None
 
 
 def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:
     """Return the process and the files of each member of `site` whose host answers, by host name."""
     members = hosts.only(*(host.name for host in site.having("zookeeper")))
-    outputs = members.run(RunningMember.probe(site), deadline=30.0)
-    return {host: RunningMember.parse(output.stdout) for host, output in outputs.items() if output.ok}
+    running = {}
+    for host, member in members.examine(partial(RunningMember.read, site)).items():
+        if not isinstance(member, Unknown):
+            running[host] = member
+        elif isinstance(member.error, FactUnknown):
+            running[host] = RunningMember("", "", ZooCfg(""), problem=str(member))
+    return running
 
 
 def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
@@ -164,6 +142,8 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
     def completed(member: EnsembleMember) -> EnsembleMember:
         if (shown := running.get(member.host)) is None:
             return member
+        if shown.problem:  # a closed port alone does not show that it has no process
+            return member if member.runs else replace(member, silent=True, problem=f"{member.problem}; {shown.problem}")
         listed = len(shown.in_force.voters) if shown.pid else 0
         return replace(member, has_process=bool(shown.pid) or shown.unnamed, listed=listed, outdated=shown.outdated)
 
@@ -178,7 +158,8 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostP
     `members` is keyed by host name. The member lists of the running members are compared with the site's. If none
     runs, the members that have served before are used instead, because members removed from the parameters may still
     be running. If at most half of the compared members have a conflicting list, that is drift and may be repaired.
-    `former` is a member that will never run again.
+    It is also raised if members that could not be read would decide that. `former` is a member that will never run
+    again.
     """
     new_hosts = [host for host, member in members.items() if not member.config.servers]
     joined = {host: member for host, member in members.items() if len(member.in_force.voters) > 1}
@@ -187,6 +168,10 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostP
     gone = f"server.{former.myid}" if former else ""
     differing = [host for host in compared if could_split(joined[host].in_force, site, new_hosts, gone)]
     if 2 * len(differing) <= len(compared):
+        unread = [f"{host}: {member.problem}" for host, member in members.items() if member.problem]
+        if 2 * len(differing) + len(unread) > len(compared):
+            message = f"could not determine the members of the existing ZooKeeper ensemble: {'; '.join(unread)}"
+            raise StepFailed(message, "repair that on the host, then run this again")
         return
     current = ", ".join(f"{key}={value}" for key, value in joined[differing[0]].in_force.servers.items())
     desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-import base64
 import posixpath
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import PathStatus
 from runbook.remote.diff import Differences
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.machines import MachineReport
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import boot, process
@@ -19,12 +22,10 @@ from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
     BOM,
     PROCESS,
-    SETTING,
     ServerLine,
     Setting,
     ZooCfg,
     member_differences,
-    names_probe,
     natural_lines,
     parse_settings,
     pid_file,
@@ -37,8 +38,8 @@ from runbook.services.zookeeper.daemon import WRITTEN_TOGETHER as WRITTEN_TOGETH
 from runbook.services.zookeeper.daemon import ManagedMember
 from runbook.services.zookeeper.daemon import MemberService as MemberService
 from runbook.services.zookeeper.guard import MemberGuard
+from runbook.services.zookeeper.member import ConfigFiles, HostMember
 from runbook.services.zookeeper.process import UNIT_FILE
-from runbook.services.zookeeper.running import PRINT_DYNAMIC, of_dynamic_file
 from runbook.services.zookeeper.running import RunningMember as RunningMember
 from runbook.services.zookeeper.running import RunningSettings as RunningSettings
 from runbook.services.zookeeper.running import refuse_split as refuse_split
@@ -51,22 +52,26 @@ from runbook.steps.units import SafePaths
 class MyId(File):
     """The file `myid`, which may also belong to the owner of its directory, or be a link to the right id."""
 
-    def probe(self) -> str:
-        return (
-            f"{super().probe()}stat -L -c 'directory_owner=%U' {quote(posixpath.dirname(self.path))} 2>/dev/null || :\n"
-            f'[ ! -f {quote(self.path)} ] || echo "id=$(head -n 1 {quote(self.path)})"\n'
-        )
+    @property
+    def _directory(self) -> PathStatus:
+        return PathStatus(posixpath.dirname(self.path))
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, self._directory)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current = facts(state)
-        desired = self.content.decode() if isinstance(self.content, bytes) else self.content
-        if current.get("id") == desired.strip():
-            if current["kind"] == "link":
-                return None
-            if current.get("size") == str(len(current["id"])) and desired != current["id"]:  # no newline: no restart
-                return replace(self, content=current["id"]).plan(state, pending)
-        kept = current.get("directory_owner", "root") != "root" and current.get("owner") == current["directory_owner"]
-        step = replace(self, owner=current["uid"], group=current["gid"]) if kept else self
+        host, step = host_of(state), self
+        file = host.value(self._file)
+        if file is None or file.kind != "file":
+            return super().plan(state, pending)
+        desired = self._bytes.strip()
+        if file.is_link and file.data.partition(b"\n")[0] == desired:
+            return None
+        if file.content == desired:  # a missing newline is not worth a restart
+            step = replace(step, content=desired)
+        if file.owner != "root" and file.owner == host.need(self._directory).owner:
+            step = replace(step, owner=str(file.uid), group=str(file.gid))
         return super(MyId, step).plan(state, pending)
 
 
@@ -110,42 +115,38 @@ class Settings(EditedFile):
     def label(self) -> str:
         return f"lines in {self.path}"
 
-    def probe(self) -> str:
-        directories = f"""\
-d=$(setting dataDir "$p")
-if [ -n "$d" ]; then
-  printf 'data=%s\\ndata_at=%s\\ndesired_at=%s\\n' "$d" "$(resolve "$d")" "$(resolve {quote(self.data_dir)})"
-fi
-"""
-        dynamic = of_dynamic_file('"$p"', PRINT_DYNAMIC)
-        script = f"pids={quote(self.pid_file)}\n{SETTING}{directories}{dynamic}"
-        script += names_probe(self.path, dict(self.members).values())
-        admin = self.admin_server.probe() if self.admin_server else ""
-        return f'{super().probe()}if [ -f "$p" ]; then\n{script}fi\n{admin}'
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *(self.admin_server.needed_facts if self.admin_server else ()))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        current = self._present(state)
-        config = ZooCfg.parse(base64.b64decode(current.get("content", "")).removeprefix(BOM.encode("latin-1")))
+        host = host_of(state)
+        present, files = self.present(host), ConfigFiles(host, self.path, self.pid_file)
+        config = ZooCfg.parse(present.data.removeprefix(BOM.encode("latin-1")) if present else b"")
         step = replace(
-            self, same_dirs=self._same_dirs(config.values.get("dataDir"), current), machine=MachineReport.read(state)
+            self,
+            same_dirs=self._same_dirs(config.values.get("dataDir"), files),
+            machine=files.joined(dict(self.members).values()).machine,
         )
         if self.admin_server:
-            step = replace(step, values=(*self.values, *self.admin_server.settings(config, state).items()))
+            step = replace(step, values=(*self.values, *self.admin_server.settings(config, host).items()))
         if config.dynamic_file is not None:
-            step = step._without_members(config, current)
+            step = step._without_members(config, files.dynamic)
         elif config.groups:
             self._check_groups(config)
         return super(Settings, step).plan(state, pending)
 
-    def _same_dirs(self, value: str | None, current: Facts) -> frozenset[str]:
+    def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:
         """Return a set with the current value of dataDir if it can stay, or an empty set if it must be rewritten.
 
         Raises StepFailed if dataDir is not the desired directory.
         """
         if value is None:
             return frozenset()
-        resolved, desired = current.get("data_at", ""), current.get("desired_at", "")
-        known = current.get("data") == value and resolved and desired
+        if value == self.data_dir:
+            return frozenset({value})
+        resolved, desired = files.resolved(value, self.data_dir)
+        known = value and resolved and desired
         if resolved == desired if known else same_path(value, self.data_dir):
             # a relative path depends on where ZooKeeper is started, so it is replaced
             return frozenset({value} if value.startswith("/") else ())
@@ -156,7 +157,7 @@ fi
             f"{KEEP_QUORUM}",
         )
 
-    def _without_members(self, config: ZooCfg, current: Facts) -> Settings:
+    def _without_members(self, config: ZooCfg, dynamic: ZooCfg | None) -> Settings:
         """Return the step for a zoo.cfg with a dynamic file. Raises StepFailed if its members are not the desired
         ones."""
         file = config.dynamic_file
@@ -166,12 +167,11 @@ fi
                 "start with both",
                 f"remove {beside} from it; or, if ZooKeeper is 3.4, remove dynamicConfigFile",
             )
-        if "dynamic" not in current:
+        if dynamic is None:
             raise StepFailed(
                 f"{self.path} names dynamicConfigFile={file}, which cannot be read",
                 "restore that file, or move the list of members to zoo.cfg and remove dynamicConfigFile",
             )
-        dynamic = ZooCfg.parse(base64.b64decode(current["dynamic"]))
         differences = member_differences(dynamic.servers, dict(self.members), self.client_port, self.machine)
         if differences:
             text = "; ".join(
@@ -260,15 +260,17 @@ class MemberPaths(SafePaths):
 
     site: Site = field(kw_only=True, repr=False, compare=False)
 
-    def probe(self) -> str:
-        users = 'echo "user=$(member_user)"; echo "last_user=$(last_user)"\n'
-        return process.functions(self.site) + users + super().probe()
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *HostMember.needed_facts(self.site))
+
+    def _owners(self, host: HostFacts) -> tuple[str, ...]:
+        member = HostMember(self.site, host)
+        return (*self.owners, member.user, member.last_user)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        current, data_dir = facts(state), self.site.zookeeper.data_dir
-        user = current.get("user", "root")
-        step = replace(self, owners=(*self.owners, user, current.get("last_user", user)))
-        differences = dict(super(MemberPaths, step).compare(state, pending))
+        user, data_dir = HostMember(self.site, host_of(state)).user, self.site.zookeeper.data_dir
+        differences = dict(super().compare(state, pending))
         mode, owner = (differences.get(f"{attribute} of {data_dir}") for attribute in ("mode", "owner"))
         if user != "root" and mode and owner and (mode[0] != mode[1] or owner[0] != owner[1]):
             differences[f"owner of {data_dir}"] = (owner[0], user)
