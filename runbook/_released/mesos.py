@@ -188,9 +188,20 @@ class ReleasedRanges(PortRanges):
 
 
 class ReleasedMachine(Machine):
+    @staticmethod
+    def probe(work_dir: str) -> str:
+        return (
+            f"d={work_dir}\n"
+            'while [ ! -d "$d" ]; do d=$(dirname "$d"); done\n'
+            "getconf _NPROCESSORS_ONLN\n"
+            "awk '/^MemTotal:/ {print $2}' /proc/meminfo\n"
+            "stat -f -c '%b %S' \"$d\"\n"
+        )
+
     @classmethod
     def parse(cls, printed: str) -> Machine:
-        return super().parse(printed)
+        cpus, kilobytes, blocks, block_size = map(int, printed.split())
+        return cls(cpus, kilobytes * 1024, blocks * block_size)
 
 
 class ReleasedSlaveInfo(SlaveInfo):

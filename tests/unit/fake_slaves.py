@@ -12,12 +12,15 @@ from typing import Any, Self
 import pytest
 from marathon_answers import in_11, task
 from mesos_payloads import payload
+from model_host import on_models
+from model_mesos import MesosHost
 
 from runbook.errors import HostUnreachable, NotFound
-from runbook.remote.hosts import Hosts, Output
+from runbook.facts import Unknown
+from runbook.operations.drain.surplus import SIZES
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.mesos import workload
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.forecast import Forecast
 from runbook.site import Site
@@ -60,7 +63,7 @@ class FakeSlaves:
         monkeypatch.setattr(
             "runbook.operations.drain.chapter.forecasts", lambda site, hosts: {h.name: Forecast(h.name) for h in hosts}
         )
-        monkeypatch.setattr(Hosts, "run", lambda hosts, script: {h.name: self._run(h.name, script) for h in hosts})
+        on_models(monkeypatch, self._model)
         monkeypatch.setattr(
             Hosts, "apply", lambda hosts, steps: self._apply(hosts.mode, steps(*hosts) if callable(steps) else steps)
         )
@@ -158,13 +161,14 @@ class FakeSlaves:
 
     # SSH
 
-    def _run(self, host: str, script: str) -> Output:
-        if host in self.unreachable:
-            return Output(error=HostUnreachable(f"{host}: no route to host"))
-        if script == workload.PROBE:
-            lines = (f"container=mesos-{entry['id']}\n" for entry in self.running if entry["host"] == host)
-            return Output("".join(lines), status=0)
-        return Output(self.file, status=0)
+    def _model(self, name: str) -> MesosHost | Unknown:
+        if name in self.unreachable:
+            return Unknown("no route to host", HostUnreachable(f"{name}: no route to host"))
+        host = MesosHost().write(SIZES, self.file)
+        for entry in self.running:
+            if entry["host"] == name:
+                host.contain(f"mesos-{entry['id']}", "image")
+        return host
 
     def _apply(self, mode: Mode, steps: Sequence[object]) -> None:
         for step in steps if mode is Mode.APPLY else ():

@@ -5,7 +5,6 @@ Sources: `support/packaging` and the messages of Mesos 1.11.0; `Events.scala` an
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import nullcontext
 
@@ -14,6 +13,7 @@ from fake_slaves import SITE, FakeSlaves
 from loopback import Loopback, Request, answer
 from mesos_payloads import payload
 from mesos_site import site
+from model_mesos import MesosHost
 
 from runbook.board.readers import event_of
 from runbook.errors import StepFailed
@@ -31,7 +31,8 @@ from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.diagnose import KNOWN as OF_MESOS
 from runbook.services.mesos.maintenance import MachineState
 from runbook.services.mesos.packaging import SlavePackaging
-from runbook.services.mesos.reset import EndLeftoverTasks, running_executors
+from runbook.services.mesos.reset import EndLeftoverTasks
+from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.syslog import steps as syslog
 
 APACHE = site(more="mesos: {version: 1.11.0-1.el7}")
@@ -54,11 +55,15 @@ def test_the_packaging_follows_from_the_version_unless_it_is_given(parameters: s
     assert site(more=f"mesos: {{{parameters}}}").mesos.slave_program == program
 
 
-def test_no_step_uses_the_files_that_apaches_slave_ignores() -> None:
+def test_no_step_uses_the_files_that_apaches_slave_ignores(monkeypatch: pytest.MonkeyPatch) -> None:
     host = APACHE.hosts[0]
     service = mesos.slave_service(APACHE, host)
     all_steps = *mesos.slave_settings(APACHE, host, docker=True), *mesos.drift(APACHE, mesos.SLAVE), service
-    text = "".join(step.probe() for step in all_steps) + forecast.probe_of(APACHE)
+    asked = [fact for step in all_steps for fact in step.needed_facts]
+    model, answer_of = MesosHost().daemon(mesos.SLAVE).register("a-S0", "/tmp/mesos"), MesosHost.answer
+    monkeypatch.setattr(MesosHost, "answer", lambda model, fact: asked.append(fact) or answer_of(model, fact))
+    assert forecast.forecast_host(APACHE, host, model.facts(), None, {}).slave_id == "a-S0"
+    text = " ".join(word for fact in asked for word in fact.arguments)
     for ignored in "/etc/mesos-slave", "/etc/default/mesos-slave", "mesos-slave.INFO":
         assert ignored not in text
         assert ignored.replace("slave", "agent") in text
@@ -72,9 +77,17 @@ def test_no_step_uses_the_files_that_apaches_slave_ignores() -> None:
 )
 def test_another_packaging_is_refused_with_its_cause(unit: str, message: str) -> None:
     step = SlavePackaging(APACHE.mesos)
-    assert step.plan("version=1.11.0-1.el7\nunit=mesos-slave.service agent\n") is step.plan("") is None
+    assert with_unit("mesos-slave.service agent").plan(step) is MesosHost().plan(step) is None
     with pytest.raises(StepFailed, match=message):
-        step.plan(f"version=1.11.0-1.el7\nunit={unit}\n")
+        with_unit(unit).plan(step)
+
+
+def with_unit(unit: str) -> MesosHost:
+    """A host whose package of Mesos has this unit, which calls the start script with the word after its name."""
+    name, argument = unit.split()
+    path = f"/usr/lib/systemd/system/{name}"
+    host = MesosHost(owners={path: "mesos"}).install("mesos", "1.11.0-1.el7")
+    return host.write(path, f"[Service]\nExecStart=/usr/bin/mesos-init-wrapper {argument}\n")
 
 
 # slaves
@@ -126,10 +139,10 @@ def test_a_container_without_the_slave_in_its_name_is_found_by_its_sandbox(slave
         {"Source": sandbox, "Destination": "/mnt/mesos/sandbox", "RW": True},
         {"Source": "/srv/db", "Destination": "/db", "RW": True},
     ]
-    state = f"latest=a-S1\ncontainer=mesos-c1 mysql\nmounts=/mesos-c1 {json.dumps(mounts)}\n"
-    change = EndLeftoverTasks(("/var/lib/mesos",)).plan(f"{state}container=mesos-dns dns\nmounts=/mesos-dns []\n")
+    host = MesosHost().register("a-S1").contain("mesos-c1", "mysql", mounts).contain("mesos-dns", "dns")
+    change = host.plan(EndLeftoverTasks(("/var/lib/mesos",)))
     assert (change and change.actions) == (("mesos-c1",) if left else None)
-    assert "/srv/db" in running_executors(state, slave)[0]
+    assert "/srv/db" in MesosWorkload.read(host.facts()).running(slave)[0]
 
 
 # Marathon

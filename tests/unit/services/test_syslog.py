@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS
+from local_host import PRESENT, SHELLS, LocalHost
 from mesos_site import site
+from model_host import ModelHost
 
 from runbook.errors import ParameterError
 from runbook.services.syslog.order import RuleOrder
@@ -78,8 +78,10 @@ OURS = "/etc/rsyslog.d/mesos.conf"
 def order(files: dict[str, str], main: str = CENTOS) -> str:
     """Return the difference that the step reports for these files; empty if there is none."""
     all_files = {"/etc/rsyslog.conf": main, OURS: "if $programname == 'mesos-master' then stop\n", **files}
-    state = "".join(f"file={path} {base64.b64encode(text.encode()).decode()}\n" for path, text in all_files.items())
-    change = RuleOrder(OURS, ("mesos-master", "marathon")).plan(state)
+    host = ModelHost()
+    for path, text in all_files.items():
+        host.write(path, text)
+    change = host.plan(RuleOrder(OURS, ("mesos-master", "marathon")))
     assert change is None or change.kept
     return change.summary if change else ""
 
@@ -166,16 +168,15 @@ def test_a_missing_include_is_reported() -> None:
     assert order({}, "*.info /var/log/messages\n").startswith(f"/etc/rsyslog.conf does not include {OURS}")
 
 
-def test_the_probe_prints_included_files_in_order(tmp_path: Path) -> None:
+def test_included_files_are_read_in_order(host: LocalHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "d").mkdir()
     (tmp_path / "d/10-b.conf").write_text("*.* ~\n")
     (tmp_path / "d/mesos.conf").write_text("x\n")
     (tmp_path / "main").write_text(f"$IncludeConfig {tmp_path}/d/*.conf\n")
-    script = RuleOrder(OURS, ()).probe().replace("/etc/rsyslog.conf", f"{tmp_path}/main")
-    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True)
-    assert [line.split(" ")[0] for line in done.stdout.splitlines()] == [
-        f"file={tmp_path}/{name}" for name in ("main", "d/10-b.conf", "d/mesos.conf")
-    ]
+    (tmp_path / "d/20-a.conf").write_text("*.* ~\n")
+    monkeypatch.setattr("runbook.services.syslog.order.MAIN", f"{tmp_path}/main")
+    change = host.plan(RuleOrder(f"{tmp_path}/d/mesos.conf", ("marathon",)))
+    assert change.summary.startswith(f"{tmp_path}/d/10-b.conf line 1 discards")
 
 
 def test_the_daemons_of_a_host_follow_from_its_roles() -> None:

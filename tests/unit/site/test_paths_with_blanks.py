@@ -22,8 +22,8 @@ from runbook.remote.hosts import Output
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.start_script import Shell
 from runbook.services.common.host_data import host_data
-from runbook.services.mesos import reset
 from runbook.services.mesos.configuration import slave_settings
+from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.mysql.host import shares
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.overview import checks
@@ -124,16 +124,18 @@ def test_the_wrapper_of_mesos_and_its_reader_get_the_log_directory(site: Site, h
     assert sh(f'. {quote(str(file))}; printf %s "$LOGS"') == reader.variables["LOGS"] == site.mesos.master.log_dir
 
 
-def test_an_executor_is_found_below_its_work_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    write_program(tmp_path, "docker", "exit 0")
+def test_an_executor_is_found_below_its_work_dir(
+    host: LocalHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_program(tmp_path, "docker", "echo CONTAINER ID")
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     work_dir = f"{tmp_path}/mesos work"
     variables = {"MESOS_SLAVE_ID": "blank-S0", "MESOS_EXECUTOR_ID": "web.1"}
     variables["MESOS_DIRECTORY"] = f"{work_dir}/slaves/blank-S0/runs/c"
     with subprocess.Popen(["/bin/cat"], stdin=subprocess.PIPE, env=variables):
-        state = sh(reset.PROBE_EXECUTORS)
-    assert [found.executor for found in reset._executors(state, [work_dir])] == ["web.1"]
-    assert list(reset._executors(state, [f"{tmp_path}/mesos"])) == []
+        workload = MesosWorkload.read(host.facts())
+    assert [found.executor for found in workload.executors([work_dir])] == ["web.1"]
+    assert list(workload.executors([f"{tmp_path}/mesos"])) == []
 
 
 def test_the_guards_of_data_compare_whole_paths(site: Site) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from fake_slaves import SITE, FakeSlaves
+from model_host import ModelHost
 
 from runbook import events
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld, StepFailed
@@ -36,7 +37,9 @@ Journal = list[dict[str, Any]]
 def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     """`/web` runs on node1 and node3. Checks are evaluated once."""
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
-    monkeypatch.setattr(Flags, "ask", lambda source, hosts: {h.name: Flags.read(source, "launch=read") for h in hosts})
+    monkeypatch.setattr(
+        Flags, "ask", lambda source, hosts: {host.name: Flags.read(source, ModelHost().facts()) for host in hosts}
+    )
     cluster = FakeSlaves(monkeypatch)
     cluster.deploy("/web", "node1", "node3")
     return cluster

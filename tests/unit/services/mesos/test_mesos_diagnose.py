@@ -2,14 +2,23 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
+from local_host import LocalHost
 from mesos_payloads import payload, section, text
+from mesos_site import site
 
+from runbook.remote.hosts import Hosts
 from runbook.services.common.known_failures import find_failures
-from runbook.services.common.logs import Milestones, as_extended, find_milestones, milestones_probe
+from runbook.services.common.logs import (
+    Milestones,
+    Reached,
+    as_extended,
+    find_milestones,
+    logged_lines,
+    reached_milestones,
+)
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION, duration, slave_warnings
 from runbook.site.ports import PortRanges
 
@@ -144,11 +153,6 @@ def test_the_last_registration_of_a_slave_counts() -> None:
         assert reached["is registered"] == "master@127.0.0.1:15051"
 
 
-def grep(directory: Path, program: str, milestones: Milestones) -> subprocess.CompletedProcess[str]:
-    probe = milestones_probe(str(directory), program, milestones)
-    return subprocess.run(["sh"], input=probe, capture_output=True, text=True, check=False)
-
-
 @pytest.mark.parametrize(
     ("program", "heading", "milestones"),
     [
@@ -158,21 +162,24 @@ def grep(directory: Path, program: str, milestones: Milestones) -> subprocess.Co
     ],
 )
 def test_grep_on_the_host_finds_the_lines_of_the_milestones(
-    tmp_path: Path, program: str, heading: str, milestones: Milestones
+    host: LocalHost, tmp_path: Path, program: str, heading: str, milestones: Milestones
 ) -> None:
     lines = ["I1124 19:45:56.1 1 http.cpp:312] HTTP GET for /state", *section(heading)]
     (tmp_path / f"{program}.INFO").write_text("\n".join(lines))
-    result = grep(tmp_path, program, milestones)
-    assert result.returncode == 0
-    assert find_milestones(result.stdout.splitlines(), milestones) == find_milestones(lines, milestones)
-    assert "HTTP GET" not in result.stdout
+    logged = logged_lines(host.facts(), str(tmp_path), program, milestones.values())
+    assert find_milestones(logged, milestones) == find_milestones(lines, milestones)
+    assert "HTTP GET" not in "".join(logged)
 
 
-def test_a_missing_log_is_an_error_and_one_without_milestones_is_not(tmp_path: Path) -> None:
+def test_a_missing_log_is_a_problem_and_one_without_milestones_is_not(
+    host: LocalHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Hosts, "reading", lambda *_: host.facts())
+    hosts = Hosts.of(site()).only("node1")
     (tmp_path / "mesos-slave.INFO").write_text("I1124 another line\n")
-    assert grep(tmp_path, "mesos-slave", REGISTRATION).returncode == 0
-    missing = grep(tmp_path, "mesos-master", ELECTION)
-    assert (missing.returncode, missing.stderr) == (2, "no mesos-master.INFO yet\n")
+    assert reached_milestones(hosts, str(tmp_path), "mesos-slave", REGISTRATION) == {"node1": Reached({})}
+    missing = reached_milestones(hosts, str(tmp_path), "mesos-master", ELECTION)
+    assert missing == {"node1": Reached({}, "no mesos-master.INFO yet")}
 
 
 def test_patterns_are_rewritten_for_grep() -> None:

@@ -5,12 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from drift_host import DriftHost, Rooted
-from local_host import ME, MY_GROUP, PRESENT, LocalHost
+from local_host import ME, MY_GROUP, LocalHost
 from mesos_payloads import payload
 from mesos_site import site
 
-from runbook.remote.engine.step import Step
 from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.flags import ListFlag, flag_differences, master_flags, running_slave_flags, slave_flags
 from runbook.steps import File
@@ -90,35 +88,34 @@ def test_a_missing_flag_and_a_login_are_reported_without_secrets() -> None:
 # lists
 
 
-@pytest.fixture(params=PRESENT)
-def host(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> DriftHost:
+@pytest.fixture
+def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(mesos_flags, "File", lambda path, content: File(path, content, owner=ME, group=MY_GROUP))
-    (tmp_path / "etc/mesos-slave").mkdir(parents=True)
-    return DriftHost(LocalHost(request.param, tmp_path / "var/lib/runbook"), tmp_path)
+    return tmp_path / "resources"
 
 
-def resources(host: DriftHost, value: str | None) -> Step:
-    return Rooted(ListFlag("/etc/mesos-slave/resources", value), host.root)
+def entry(path: Path, text: str) -> Path:
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(text)
+    return path
 
 
-def test_a_list_is_a_file_if_there_is_no_directory(host: DriftHost) -> None:
-    file = host.root / "etc/mesos-slave/resources"
-    host.shell.apply(resources(host, "cpus:2;ports:[8401-8599]"))
-    assert file.read_text() == "cpus:2;ports:[8401-8599]\n"
-    host.shell.apply(resources(host, None))
-    assert not file.exists()
+def test_a_list_is_a_file_if_there_is_no_directory(host: LocalHost, path: Path) -> None:
+    host.apply(ListFlag(str(path), "cpus:2;ports:[8401-8599]"))
+    assert path.read_text() == "cpus:2;ports:[8401-8599]\n"
+    host.apply(ListFlag(str(path), None))
+    assert not path.exists()
 
 
-def test_a_directory_of_entries_is_edited_entry_by_entry(host: DriftHost) -> None:
+def test_a_directory_of_entries_is_edited_entry_by_entry(host: LocalHost, path: Path) -> None:
     """mesos-init-wrapper joins its files as name:content, separated by semicolons."""
     texts = {"cpus": "4\n", "ports": "[8401-8599, 8601-9100]\n", "disk": "1000\n", "empty": ""}
-    files = {name: host.file(f"/etc/mesos-slave/resources/{name}", text) for name, text in texts.items()}
+    files = {name: entry(path / name, text) for name, text in texts.items()}
     ports = files["ports"].stat().st_ino
 
-    change = host.shell.apply(resources(host, "cpus:2;mem:512;ports:[8401-8599,8601-9100]"))
+    change = host.apply(ListFlag(str(path), "cpus:2;mem:512;ports:[8401-8599,8601-9100]"))
 
     assert change is not None
-    path = "/etc/mesos-slave/resources"
     assert change.diff == f"-{path}/cpus: 4\n+{path}/cpus: 2\n-{path}/disk: 1000\n+{path}/mem: 512\n"
     assert {file.name: file.read_text().strip() for file in files["cpus"].parent.iterdir()} == {
         "cpus": "2",
@@ -129,11 +126,11 @@ def test_a_directory_of_entries_is_edited_entry_by_entry(host: DriftHost) -> Non
     assert files["ports"].stat().st_ino == ports  # an entry with the same meaning is not written
 
 
-def test_an_entry_that_changed_meanwhile_is_not_overwritten(host: DriftHost) -> None:
-    file = host.file("/etc/mesos-slave/resources/cpus", "4\n")
-    step = resources(host, "cpus:2")
-    change = host.shell.plan(step)
+def test_an_entry_that_changed_meanwhile_is_not_overwritten(host: LocalHost, path: Path) -> None:
+    file = entry(path / "cpus", "4\n")
+    step = ListFlag(str(path), "cpus:2")
+    change = host.plan(step)
     assert change is not None
     file.write_text("8\n")
-    assert host.shell.make(step, change).status == 1
+    assert host.make(step, change).status == 1
     assert file.read_text() == "8\n"

@@ -5,15 +5,20 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from local_host import encoded
+from given_facts import printing
 from mesos_payloads import payload, text
 from mesos_site import site
+from model_mesos import MesosHost
 
 from runbook.errors import HostUnreachable
-from runbook.remote.hosts import Output
+from runbook.facts import Unknown
+from runbook.facts.files import LinkStatus
+from runbook.facts.logs import Journal, MatchingLines
+from runbook.facts.processes import Environments
+from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.diagnose import DESTROYED
-from runbook.services.mesos.flags import slave_flags
-from runbook.services.mesos.forecast import Forecast, forecast_host, probe_of, running_tasks, table
+from runbook.services.mesos.flags import SLAVE, slave_flags
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecast_host, running_tasks, table
 from runbook.site import Site
 
 SITE = site()
@@ -22,11 +27,9 @@ NARROWED = site(more='mesos: {slave: {ports: "[8401-8599,8601-9000]"}}')
 LEADER = payload("three-masters/leader_state.json")
 ID = "03027f2a-2478-484b-971f-9994934aaeb6-S1"
 """The slave whose refusals were recorded."""
-MACHINE = "2 24683520 67108864 4096"
-"""Processors, kB of memory, blocks of the disk and their size: for a slave, 2 CPUs, 23081 MB and 257024 MB."""
 
 
-def output(
+def slave_host(
     *,
     slave_id: str = ID,
     entries: dict[str, str] | None = None,
@@ -35,40 +38,31 @@ def output(
     touched_at: float = 100.0,
     booted: str = "a",
     work_dir: str = "/var/lib/mesos",
-) -> Output:
-    """The output of the probe on a host whose slave registered at second 200 and started at second 300.
-
-    With `entries`, its resources are a directory of these files.
-    """
+) -> MesosHost:
+    """A host whose slave registered at second 200. With `entries`, its resources are a directory of these files."""
     flags = {name: value for name, value in slave_flags(SITE, SITE.hosts[0], docker=True).items() if value}
+    flags["work_dir"] = work_dir
+    files = dict(flags)
     if entries is not None:
-        del flags["resources"]
-    lines = [
-        "LoadState=loaded",
-        *(f"{key}={value}" for key, value in zip(("ActiveState", "SubState"), _STATES[running], strict=True)),
-        *("UnitFileState=enabled", "MainPID=7", "ActiveEnterTimestampMonotonic=0", "file=yes"),
-        *(["ticks=30000", "hertz=100"] if running else []),
-        *("now=1000000", "uptime=1000", f"work_dir={work_dir}", f"latest={slave_id}", "boot=a", f"booted={booted}"),
-        *("registered_at=200.5", f"touched_at={touched_at}"),
-        *(f"given={name} {value}" for name, value in (flags | {"work_dir": work_dir}).items()),
-        "launch=read",
-        *_VARIABLES,
-        *(f"part=resources {name}:{value}" for name, value in (entries or {}).items()),
-        *("docker=yes", f"machine={MACHINE}", f"refusal={encoded(refusal)}"),
-    ]
-    return Output("\n".join(lines) + "\n", "", 0)
+        del files["resources"]
+        files |= {f"resources/{name}": value for name, value in entries.items()}
+        flags["resources"] = ";".join(f"{name}:{value}" for name, value in entries.items())
+    flags |= {"master": SITE.mesos_zk, "log_dir": "/var/log/mesos"}
+    host = MesosHost(journal=refusal).daemon(SLAVE, flags if running else None).register(slave_id, work_dir)
+    for name, value in files.items():
+        host.write(f"/etc/mesos-slave/{name}", f"{value}\n", touched_at)
+    variables = {"/etc/default/mesos": "LOGS=/var/log/mesos", "/etc/default/mesos-slave": "MASTER=`cat /etc/mesos/zk`"}
+    for path, line in (variables | {"/etc/mesos/zk": SITE.mesos_zk}).items():
+        host.write(path, f"{line}\n")
+    if running:
+        environment = {"LOGS": "/var/log/mesos", "MASTER": SITE.mesos_zk}
+        host.run(7, *host.processes[7].arguments, environment=environment)
+    return host.write(f"{work_dir}/meta/boot_id", booted)
 
 
-_VARIABLES = (
-    *("assigned=/etc/default/mesos LOGS", "variable=/etc/default/mesos LOGS /var/log/mesos", "sourced=yes"),
-    *("assigned=/etc/default/mesos-slave MASTER", f"variable=/etc/default/mesos-slave MASTER {SITE.mesos_zk}"),
-)
-_STATES = {True: ("active", "running"), False: ("inactive", "dead")}
-
-
-def forecast(parameters: Site, probed: Output, state: Any = None, leader: Any = LEADER) -> Forecast:
+def forecast(parameters: Site, host: MesosHost, state: Any = None, leader: Any = LEADER) -> Forecast:
     tasks = None if leader is None else running_tasks(leader)
-    return forecast_host(parameters, parameters.hosts[0], probed, state, tasks)
+    return forecast_host(parameters, parameters.hosts[0], host.facts(), state, tasks)
 
 
 def running_slave(**resources: object) -> dict[str, Any]:
@@ -87,14 +81,14 @@ def running_slave(**resources: object) -> dict[str, Any]:
 
 
 def test_a_slave_that_runs_with_its_settings_is_unchanged() -> None:
-    slave = forecast(SITE, output(), running_slave())
+    slave = forecast(SITE, slave_host(), running_slave())
     assert (slave.slave_id, slave.known_from, slave.restarts) == (ID, "the slave", False)
     assert not slave.needs_reset
     assert slave.outcome == "– unchanged"
 
 
 def test_other_ports_need_a_reset_that_names_the_lost_tasks() -> None:
-    slave = forecast(NARROWED, output(), running_slave())
+    slave = forecast(NARROWED, slave_host(), running_slave())
     assert slave.needs_reset
     assert list(map(str, slave.differences)) == ["resource ports: [8401-8599,8601-9100] -> [8401-8599,8601-9000]"]
     assert slave.tasks is not None
@@ -103,7 +97,7 @@ def test_other_ports_need_a_reset_that_names_the_lost_tasks() -> None:
 
 
 def test_without_a_leader_the_lost_tasks_are_unknown() -> None:
-    slave = forecast(NARROWED, output(), running_slave(), leader=None)
+    slave = forecast(NARROWED, slave_host(), running_slave(), leader=None)
     assert slave.tasks is None
     assert "no master leads" in slave.outcome
 
@@ -119,7 +113,7 @@ def test_without_a_leader_the_lost_tasks_are_unknown() -> None:
 def test_a_refusal_to_start_shows_the_registered_settings(log: str, difference: str) -> None:
     refusal = text(f"three-masters/{log}.log")
     slave_id = refusal.rpartition('value: "')[2].partition('"')[0]
-    slave = forecast(SITE, output(running=False, refusal=refusal, slave_id=slave_id, touched_at=300))
+    slave = forecast(SITE, slave_host(running=False, refusal=refusal, slave_id=slave_id, touched_at=300))
     assert slave.known_from == "its refusal to start"
     assert difference in {difference.what for difference in slave.differences}
     assert slave.needs_reset
@@ -127,40 +121,40 @@ def test_a_refusal_to_start_shows_the_registered_settings(log: str, difference: 
 
 def test_a_refusal_of_an_earlier_registration_does_not_count() -> None:
     refusal = text("three-masters/slave-incompatible-resources.log")
-    slave = forecast(SITE, output(running=False, refusal=refusal, slave_id="another-S0", touched_at=300))
+    slave = forecast(SITE, slave_host(running=False, refusal=refusal, slave_id="another-S0", touched_at=300))
     assert (slave.known_from, slave.differences) == ("", ())
 
 
 def test_files_show_the_registered_settings_if_they_are_older() -> None:
-    slave = forecast(NARROWED, output(running=False))
+    slave = forecast(NARROWED, slave_host(running=False))
     assert slave.known_from == "its files, older than its registration"
     assert [difference.what for difference in slave.differences] == ["resource ports"]
     assert slave.needs_reset
-    newer = forecast(NARROWED, output(running=False, touched_at=300))
+    newer = forecast(NARROWED, slave_host(running=False, touched_at=300))
     assert (newer.known_from, newer.needs_reset) == ("", False)
     assert newer.outcome == "⚠ unknown until it is started"
 
 
 def test_a_slave_that_never_registered_has_nothing_to_lose() -> None:
-    slave = forecast(NARROWED, output(slave_id="", running=False))
+    slave = forecast(NARROWED, slave_host(slave_id="", running=False))
     assert (slave.needs_reset, slave.tasks, slave.outcome) == (False, (), "✓ registers for the first time")
 
 
 def test_only_slaves_from_1_4_on_compare_their_settings_after_a_boot() -> None:
-    probed = output(running=False, booted="b")
-    assert not forecast(NARROWED, probed).needs_reset
+    host = slave_host(running=False, booted="b")
+    assert not forecast(NARROWED, host).needs_reset
     later = site(more='mesos: {version: 1.4.0-2.0.1, slave: {ports: "[8401-8599,8601-9000]"}}')
-    assert forecast(later, probed).needs_reset
+    assert forecast(later, host).needs_reset
 
 
 def test_another_work_dir_loses_the_tasks_as_well() -> None:
-    slave = forecast(SITE, output(work_dir="/tmp/mesos"), running_slave())
+    slave = forecast(SITE, slave_host(work_dir="/tmp/mesos"), running_slave())
     assert list(map(str, slave.differences)) == ["work_dir: /tmp/mesos -> /var/lib/mesos"]
     assert slave.work_dir == "/tmp/mesos"
 
 
 def test_a_change_of_the_machine_matters_at_the_next_restart() -> None:
-    slave = forecast(SITE, output(), running_slave(mem=12345))
+    slave = forecast(SITE, slave_host(), running_slave(mem=12345))
     assert [difference.what for difference in slave.differences] == ["resource mem"]
     assert not slave.needs_reset
     assert "Mesos would refuse a restart" in slave.outcome
@@ -168,54 +162,58 @@ def test_a_change_of_the_machine_matters_at_the_next_restart() -> None:
 
 def test_a_setting_outside_the_registration_costs_no_task() -> None:
     longer = site(more="mesos: {slave: {executor_registration_timeout: 10mins}}")
-    slave = forecast(longer, output(), running_slave())
+    slave = forecast(longer, slave_host(), running_slave())
     assert (slave.restarts, slave.differences) == (True, ())
     assert slave.outcome == "✓ restarts, its tasks continue"
 
 
 def test_a_directory_of_resources_is_joined_like_in_the_start_script() -> None:
-    assert not forecast(SITE, output(entries={"ports": "[8401-8599, 8601-9100]"}), running_slave()).restarts
-    assert forecast(SITE, output(entries={"ports": "[8401-8500]"}), running_slave()).restarts
+    assert not forecast(SITE, slave_host(entries={"ports": "[8401-8599, 8601-9100]"}), running_slave()).restarts
+    assert forecast(SITE, slave_host(entries={"ports": "[8401-8500]"}), running_slave()).restarts
 
 
 def test_a_host_that_does_not_answer_has_no_forecast() -> None:
-    slave = forecast(SITE, Output(error=HostUnreachable("no route to node1")))
+    slave = forecast_host(SITE, SITE.hosts[0], printing(Unknown("", HostUnreachable("no route to node1"))), None, None)
     assert slave.outcome == "unknown: no route to node1"
     assert list(table([slave]).frame["outcome"]) == [slave.outcome]
 
 
-def test_the_probe_prints_everything_that_the_forecast_reads() -> None:
-    probe = probe_of(SITE)
-    for key in ("work_dir", "latest", "boot", "booted", "registered_at", "touched_at", "given", "machine", "refusal"):
-        assert f"{key}=" in probe, key
+@pytest.mark.parametrize("fact", [LinkStatus, BOOT_ID, OWN_CGROUPS, Capacity, Journal, MatchingLines, Environments])
+def test_with_an_unknown_fact_there_is_no_forecast(fact: object) -> None:
+    host = slave_host(running=False)
+    host.given[fact] = Unknown("it failed")
+    assert forecast(SITE, host).problem.endswith("it failed")
+
+
+def test_the_host_shows_that_a_restart_ended_tasks() -> None:
+    logged = slave_host()
+    logged.log = text("operations/slave-restart-destroys-docker-task.log")
+    hosts = slave_host(), logged, slave_host().write(ENDED_TASKS, "web.1\n")
+    assert [forecast(SITE, host).has_destroyed for host in hosts] == [False, True, True]
 
 
 def test_a_slave_that_the_leader_does_not_list_may_run_tasks() -> None:
-    slave = forecast(NARROWED, output(), running_slave(), leader={"slaves": [], "frameworks": []})
+    slave = forecast(NARROWED, slave_host(), running_slave(), leader={"slaves": [], "frameworks": []})
     assert (slave.needs_reset, slave.tasks) == (True, None)
 
 
 def test_a_running_slave_whose_registration_was_cleared_loses_its_tasks() -> None:
-    slave = forecast(NARROWED, output(slave_id=""), running_slave())
+    slave = forecast(NARROWED, slave_host(slave_id=""), running_slave())
     assert slave.outcome.startswith("⚠ its registration is missing in its work_dir: 2 tasks lost")
-
-
-def with_executor(probed: Output, line: str = f"process=5 {ID} /sandbox db.1 mysqld") -> Output:
-    return Output(f"{probed.stdout}{line}\n", "", 0)
 
 
 @pytest.mark.parametrize("running", [True, False])
 def test_without_an_answer_of_the_slave_the_host_shows_whether_tasks_run(running: bool) -> None:
-    probed = output(slave_id="", running=running)
-    assert not forecast(NARROWED, probed).abandons_tasks
-    assert forecast(NARROWED, with_executor(probed, "containers=unknown")).abandons_tasks
-    assert forecast(NARROWED, with_executor(probed)).outcome.endswith("its tasks are lost; the host runs db.1")
+    host = slave_host(slave_id="", running=running)
+    assert not forecast(NARROWED, host).abandons_tasks
+    assert forecast(NARROWED, slave_host(slave_id="", running=running).hang_docker()).abandons_tasks
+    assert forecast(NARROWED, host.execute(5, ID, "db.1")).outcome.endswith("its tasks are lost; the host runs db.1")
 
 
 def test_the_executors_of_a_slave_that_the_leader_removed_do_not_continue() -> None:
-    probed = with_executor(output(running=False))
-    assert not forecast(SITE, probed).interruption()
-    removed = forecast(SITE, probed, leader={"slaves": [], "frameworks": []})
+    host = slave_host(running=False).execute(5, ID, "db.1")
+    assert not forecast(SITE, host).interruption()
+    removed = forecast(SITE, host, leader={"slaves": [], "frameworks": []})
     assert removed.outcome == "⚠ no leader lists this slave, so its start may end: db.1"
 
 
@@ -227,8 +225,8 @@ def test_the_executors_of_a_slave_that_the_leader_removed_do_not_continue() -> N
     ],
 )
 def test_the_releases_that_misread_the_unified_hierarchy(version: str, ends_tasks: bool) -> None:
-    probed = Output(f"{output().stdout}unified_cgroup=yes\n", "", 0)
-    slave = forecast(site(more=f"mesos: {{version: {version}-2.0.1}}"), probed, running_slave())
+    host = slave_host().write(OWN_CGROUPS.path, "1:name=systemd:/\n0::/\n")
+    slave = forecast(site(more=f"mesos: {{version: {version}-2.0.1}}"), host, running_slave())
     assert (slave.slave_id, slave.unified_cgroup) == (ID, ends_tasks)
 
 

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import copy
-import json
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 from fleet import Fleet
 from mesos_payloads import payload, text
 from mesos_site import site
+from model_host import on_models
+from model_mesos import MesosHost
 
 from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.logs import MatchingLines
 from runbook.operations.drain import quorums
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change, Step
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
 from runbook.services.common.daemon.configured import in_place
@@ -35,8 +37,6 @@ from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.slave_tasks import live_tasks
 from runbook.steps import Absent, File
 
-FLAGS = "launch=read\nend of the flags\n"
-"""What a host without any flags prints before a log."""
 SITE = site()
 START, RESTART, STOP = (Change("", actions=(action,)) for action in ("start", "restart", "stop"))
 
@@ -81,29 +81,28 @@ def evaluated(step: Step, change: Change, host: str = "node1") -> list[CheckOutc
 
 
 @pytest.fixture(autouse=True)
-def master_logs(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> dict[str, Output]:
-    """What hosts answer instead of an empty log. A test with the fixture `fleet` has real hosts."""
-    outputs: dict[str, Output] = {}
+def models(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> dict[str, MesosHost | Unknown]:
+    """The hosts that have more than an empty log. A test with the fixture `fleet` has real hosts."""
+    models: dict[str, MesosHost | Unknown] = {}
     if "fleet" not in request.fixturenames:
-        empty = Output(FLAGS, status=0)
-        monkeypatch.setattr(Hosts, "run", lambda hosts, *_: {h.name: outputs.get(h.name, empty) for h in hosts})
-    return outputs
+        on_models(monkeypatch, lambda name: models.get(name, MesosHost()))
+    return models
 
 
 @pytest.mark.parametrize(
     ("host", "log", "votes"),
     [
-        ("node2", Output(FLAGS, "no mesos-master.INFO yet", 2), True),
-        ("node2", Output(f"{FLAGS}Replica is in EMPTY status\n", status=0), False),
-        ("node2", Output(FLAGS, "grep: Permission denied", 1), False),
-        ("node2", Output(error=HostUnreachable("no route")), False),
-        ("node1", Output(error=HostUnreachable("no route")), True),  # the leader
+        ("node2", MesosHost(given={MatchingLines: None}), True),
+        ("node2", MesosHost(log="Replica is in EMPTY status"), False),
+        ("node2", MesosHost(given={MatchingLines: Unknown("grep: Permission denied")}), False),
+        ("node2", Unknown("no route", HostUnreachable("no route")), False),
+        ("node1", Unknown("no route", HostUnreachable("no route")), True),  # the leader
     ],
 )
 def test_restart_stop_and_drain_count_only_masters_that_are_known_to_vote(
-    host: str, log: Output, votes: bool, master_logs: dict[str, Output], monkeypatch: pytest.MonkeyPatch
+    host: str, log: MesosHost | Unknown, votes: bool, models: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    master_logs[host] = log
+    models[host] = log
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: masters(2, 2, 2))
     monkeypatch.setattr(quorums, "takes_part", lambda *_: CheckOutcome(True, ""))
     guard = guards.MasterGuard(SITE, lambda _: ())
@@ -131,15 +130,11 @@ def test_a_master_without_an_answer_is_touched_only_if_it_is_absent(
     assert (ensemble.order(SITE.hosts)[0].name == "node3") is (presence is Presence.ABSENT)
 
 
-def test_a_master_that_still_copies_the_log_is_no_vote() -> None:
+def test_a_master_that_still_copies_the_log_is_no_vote(models: dict[str, Any]) -> None:
     empty, joined = "Replica is in EMPTY status\n", "Successfully joined the Paxos group\n"
-    outputs = {
-        "node1": Output(FLAGS, status=0),
-        "node2": Output(FLAGS + empty + joined, status=0),
-        "node3": Output(FLAGS + empty, status=0),
-    }
-    ensemble = replace(masters(2, 2, 2), catching_up=catching_up(SITE, Mock(run=lambda *_: outputs)))
-    assert [ensemble.can_spare(host).holds for host in outputs] == [False, False, True]
+    models.update(node1=MesosHost(), node2=MesosHost(log=empty + joined), node3=MesosHost(log=empty))
+    ensemble = replace(masters(2, 2, 2), catching_up=catching_up(SITE, Hosts.of(SITE)))
+    assert [ensemble.can_spare(host).holds for host in models] == [False, False, True]
 
 
 def test_a_master_without_a_log_waits_for_the_new_quorum() -> None:
@@ -282,7 +277,7 @@ class Rollout:
         monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
         monkeypatch.setattr(slaves, "registration", lambda _, **options: CheckOutcome(True, "registered"))
         monkeypatch.setattr(Registrations, "ask", lambda _: Registrations({}, self.leader, entries={"node1": {}}))
-        monkeypatch.setattr(Hosts, "run", lambda *_: {"node1": Output(FLAGS + self.log, status=0)})
+        on_models(monkeypatch, lambda _: MesosHost(log=self.log))
         self.applied: list[Step] = []
         monkeypatch.setattr(Hosts, "apply", lambda _, steps, name: self.applied.extend(steps))
         monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
@@ -313,7 +308,7 @@ def test_a_reset_lists_the_tasks_that_are_there_at_its_turn(rollout: Rollout) ->
     rollout.begin()
     rollout.forecast = replace(RESTARTING, differences=PORTS)
     reset = rollout.step("registration of the slave")
-    assert str(MYSQL) in reset.plan(f"latest={SLAVE_ID}\n").consequence
+    assert str(MYSQL) in reset.plan(MesosHost().register(SLAVE_ID, RESTARTING.work_dir).state()).consequence
 
 
 @pytest.mark.parametrize(("state", "holds"), [("TASK_RUNNING", True), ("TASK_FINISHED", True), ("TASK_LOST", False)])
@@ -383,42 +378,41 @@ MOUNTS = [
     {"Source": "/opt/mysql", "Destination": "/var/lib/mysql", "RW": True},
     {"Source": f"/w/slaves/{OLD}/frameworks/F/executors/mysql.1/runs/c1", "Destination": "/mnt/mesos/sandbox"},
 ]
-EXECUTORS = (
-    f"process=12 {OLD} /w/slaves/{OLD}/frameworks/F/executors/mysql.1/runs/c1 mysql.1 mesos-docker-executor\n"
-    f"container=mesos-{OLD}.c1 mysql\nmounts=/mesos-{OLD}.c1 {json.dumps(MOUNTS)}\n"
-)
-ACTIVE = "launch=read\nLoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\n"
+
+
+def with_mysql(host: MesosHost) -> MesosHost:
+    return host.execute(12, OLD, "mysql.1", "/w").contain(f"mesos-{OLD}.c1", "mysql", MOUNTS)
 
 
 @pytest.mark.parametrize(
-    ("state", "lost"),
+    ("host", "lost"),
     [
-        (f"{EXECUTORS}listed=yes\n", "mysql.1 with data in /opt/mysql"),
-        ("listed=yes\n", "none runs"),
-        ("containers=unknown\nlisted=yes\n", "tasks that cannot be listed"),
+        (with_mysql(MesosHost()), "mysql.1 with data in /opt/mysql"),
+        (MesosHost(), "none runs"),
+        (MesosHost().hang_docker(), "tasks that cannot be listed"),
     ],
 )
-def test_stopping_a_slave_names_its_tasks(state: str, lost: str) -> None:
-    change = steps.without_slave(site(slaves=1).hosts[2])[-1].plan(ACTIVE + state)
+def test_stopping_a_slave_names_its_tasks(host: MesosHost, lost: str) -> None:
+    change = host.unit("mesos-slave", 7).plan(steps.without_slave(site(slaves=1).hosts[2])[-1])
     assert change is not None
     assert (change.gate, change.consequence.rpartition("75 s: ")[2]) == ("stop-mesos-slave", lost)
 
 
 def test_leftovers_are_named_with_their_data() -> None:
     step = EndLeftoverTasks(("/w",))
-    change = step.plan(f"latest=new-S2\n{EXECUTORS}")
+    change = with_mysql(MesosHost().register("new-S2", "/w")).plan(step)
     assert change is not None
     assert change.consequence.endswith("will be ended: mysql.1 with data in /opt/mysql")
     with pytest.raises(StepFailed, match="could not list the containers"):
-        step.plan("latest=new-S2\ncontainers=unknown\n")
+        MesosHost().register("new-S2", "/w").hang_docker().plan(step)
 
 
 @pytest.mark.parametrize("forecast", [replace(RESTARTING, differences=PORTS), Forecast("node1", tasks=())])
 def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> None:
     _packaging, step, *_ = slaves.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)
-    stateless = f"container=mesos-{OLD}.c2 web\nmounts=/mesos-{OLD}.c2 []\n"
-    assert step.plan(f"latest={OLD}\n") is None
-    change = step.plan(f"latest={OLD}\n{stateless}{EXECUTORS}")
+    host = MesosHost().register(OLD, "/w")
+    assert host.plan(step) is None
+    change = with_mysql(host.contain(f"mesos-{OLD}.c2", "web")).plan(step)
     assert change is not None
     assert (change.gate, change.actions) == (
         "reset-slave-metadata",
@@ -428,7 +422,7 @@ def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> N
     assert step.script(change).startswith("systemctl stop mesos-slave")
 
 
-STOPPED = "launch=read\nLoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\n"
+STOPPED = MesosHost().daemon("mesos-slave").state()
 
 
 @pytest.mark.parametrize("tasks", [RESTARTING.tasks, None])

@@ -6,8 +6,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from local_host import LocalHost
 from mesos_payloads import payload, text
 
+from runbook._released.mesos import ReleasedMachine
 from runbook.services.mesos.slave_info import Machine, SlaveInfo, incompatibilities
 from runbook.site.ports import PortRanges
 
@@ -131,12 +133,13 @@ def test_a_log_without_refusals_has_none() -> None:
     assert SlaveInfo.of_log(text("three-masters/slave-reregister-after-removal.log")) is None
 
 
-def test_the_probe_prints_the_size_of_this_machine(tmp_path: Path) -> None:
-    script = Machine.probe(f"{tmp_path}/not/made/yet")
+def test_the_size_of_this_machine_is_read_as_by_the_released_probe(host: LocalHost, tmp_path: Path) -> None:
+    script = ReleasedMachine.probe(f"{tmp_path}/not/made/yet")
     output = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
-    machine = Machine.parse(output)
+    machine = Machine.read(host.facts(), f"{tmp_path}/not/made/yet")
+    assert vars(machine) == vars(ReleasedMachine.parse(output))
     assert machine.cpus >= 1
     assert machine.memory > 1 << 20
     assert machine.disk > 1 << 20
     with pytest.raises(ValueError, match="values"):
-        Machine.parse("2\n")
+        ReleasedMachine.parse("2\n")

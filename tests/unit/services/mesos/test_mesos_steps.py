@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import base64
 import os
 import subprocess
 import uuid
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from drift_host import DriftHost, Rooted
-from given_facts import files_shown, printing
-from local_host import ME, MY_GROUP, PRESENT, LocalHost
+from local_host import ME, MY_GROUP, LocalHost, write_program
 from mesos_site import site
+from model_host import STARTED, ModelHost
+from model_mesos import MesosHost
 
 from runbook.errors import StepFailed
-from runbook.facts.fact import Fetched
-from runbook.facts.files import FileText
-from runbook.facts.packages import RpmVersion
-from runbook.hashing import sha256
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.ssh.shell import facts
+from runbook.remote.engine.step import Change
 from runbook.services.common.daemon.fitting import fitted
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
@@ -48,13 +43,20 @@ from runbook.steps import Absent, File, Lines, Service
 OLD, NEW = "03027f2a-2478-484b-971f-9994934aaeb6-S1", "38cf8781-4bd3-46f3-bbbf-c41abc43a638-S0"
 
 
-@pytest.fixture(params=PRESENT)
-def host(request: pytest.FixtureRequest, tmp_path: Path) -> DriftHost:
-    return DriftHost(LocalHost(request.param, tmp_path / "var/lib/runbook"), tmp_path, {"MainPID": "0"})
-
-
-def apply(host: DriftHost, step: Step) -> None:
-    host.shell.apply(Rooted(step, host.root))
+@pytest.fixture
+def calls(host: LocalHost, tmp_path: Path) -> Path:
+    """The file with the changes that systemctl was asked for. The host has no units and no containers; root asks."""
+    programs = {
+        "systemctl": 'case $1 in (show) printf "LoadState=not-found\\nActiveState=inactive\\n";; (is-active) ;;\n'
+        f'(*) echo "$@" >> {tmp_path}/calls;; esac',
+        "docker": "echo CONTAINER ID",
+        "rpm": "echo package mesos is not installed; exit 1",
+        "id": "echo 0",
+    }
+    for name, text in programs.items():
+        write_program(tmp_path / "bin", name, text)
+    host.environment["PATH"] = f"{tmp_path}/bin:{os.environ['PATH']}"
+    return tmp_path / "calls"
 
 
 def changed(change: Change | None) -> Change:
@@ -65,22 +67,25 @@ def changed(change: Change | None) -> Change:
 # 2.1: the units cannot start before they are configured
 
 
-def test_units_are_blocked_before_the_package_is_installed(host: DriftHost) -> None:
-    (host.root / "bin/rpm").write_text("#!/bin/sh\necho package mesos is not installed; exit 1\n")
-    apply(host, BlockUnitStart(MASTER, "mesos"))
-    drop_in = host.root / "etc/systemd/system/mesos-master.service.d/unconfigured.conf"
+def test_units_are_blocked_before_the_package_is_installed(
+    host: LocalHost, calls: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    drop_in = tmp_path / "etc/systemd/system/mesos-master.service.d/unconfigured.conf"
+    assert drop_in == Path(f"{tmp_path}{AllowUnitStart(MASTER).path}")
+    for kind in (BlockUnitStart, AllowUnitStart):
+        monkeypatch.setattr(kind, "path", str(drop_in))
+    host.apply(BlockUnitStart(MASTER, "mesos"))
     # true only while the file with the condition does not exist (systemd.unit(5))
     assert drop_in.read_text().splitlines()[-1] == f"ConditionPathExists=!{BlockUnitStart(MASTER, 'mesos').path}"
     assert list(drop_in.parent.iterdir()) == [drop_in]
-    apply(host, AllowUnitStart(MASTER))
+    host.apply(AllowUnitStart(MASTER))
     assert not drop_in.parent.exists()
-    assert (host.root / "calls").read_text().splitlines() == ["daemon-reload", "daemon-reload"]
+    assert calls.read_text().splitlines() == ["daemon-reload", "daemon-reload"]
 
 
 def test_units_of_an_installed_package_are_not_blocked() -> None:
     step = BlockUnitStart(MASTER, "mesos")
-    host = printing({FileText: files_shown({step.path: None}), RpmVersion: Fetched(0, "mesos 0.28.0-2\n")})
-    assert step.plan_from(host, frozenset()) is None
+    assert ModelHost().install("mesos", "0.28.0-2").plan(step) is None
     assert [step.label for step in install(site())] == [
         "block start of mesos-master",
         "block start of mesos-slave",
@@ -91,13 +96,10 @@ def test_units_of_an_installed_package_are_not_blocked() -> None:
 # 2.2.3: the quorum
 
 
-def quorum_state(written: int, *, ran: bool, desired: int = 2) -> str:
-    """The output of the probe if the file contains `written`."""
-    content = f"{written}\n".encode()
-    lines = [f"kind=file\nmode=644\nowner=root\ngroup=root\nuid=0\ngid=0\nsize=2\nsha256={sha256(content)}"]
-    lines += [] if written == desired else [f"content={base64.b64encode(content).decode()}"]
-    lines += [f"ran={'yes' if ran else 'no'}", f"written={written}"]
-    return "\n".join(lines) + "\n"
+def quorum_host(written: int, *, ran: bool) -> MesosHost:
+    """A host whose file contains `written`."""
+    host = MesosHost().daemon(MASTER).write("/etc/mesos-master/quorum", f"{written}\n")
+    return host.mkdir("/var/lib/mesos/replicated_log") if ran else host
 
 
 def test_the_quorum_is_more_than_half_of_the_masters() -> None:
@@ -107,22 +109,25 @@ def test_the_quorum_is_more_than_half_of_the_masters() -> None:
 
 
 def test_the_quorum_needs_a_gate_only_after_the_first_start() -> None:
-    first = changed(quorum(site()).plan(quorum_state(1, ran=False)))
+    first = changed(quorum(site()).plan(quorum_host(1, ran=False).state()))
     assert (first.gate, first.content) == (None, b"2\n")
-    later = changed(quorum(site(masters=5)).plan(quorum_state(2, ran=True, desired=3)))
+    later = changed(quorum(site(masters=5)).plan(quorum_host(2, ran=True).state()))
     assert later.gate == QUORUM
     assert "more than 3 masters with a quorum of 2 can corrupt the log" in later.consequence
-    assert quorum(site()).plan(quorum_state(2, ran=True)) is None
+    assert quorum(site()).plan(quorum_host(2, ran=True).state()) is None
 
 
 @pytest.mark.parametrize(
-    ("written", "process"), [(1, ""), (2, "runs=--quorum=1"), (2, "runs=m\nenviron=MESOS_QUORUM 1")]
+    ("written", "process"), [(1, None), (2, (["--quorum=1"], {})), (2, (["--port=1"], {"MESOS_QUORUM": "1"}))]
 )
-def test_single_master_mode_cannot_be_left(written: int, process: str) -> None:
-    flags = Flags.read(flag_source(MASTER), f"launch=read\ngiven=quorum {written}\n{process}\n")
+def test_single_master_mode_cannot_be_left(written: int, process: tuple[list[str], dict[str, str]] | None) -> None:
+    host = quorum_host(written, ran=True)
+    if process:
+        host.daemon(MASTER, {}).run(7, "/usr/sbin/mesos-master", *process[0], environment=process[1])
+    flags = Flags.read(flag_source(MASTER), host.facts())
     (step,) = fitted([quorum(site())], flags)
     with pytest.raises(StepFailed, match=r"(?s)single-master mode.*replicated_log away"):
-        step.plan(quorum_state(written, ran=True))
+        step.plan(quorum_host(written, ran=True).state())
 
 
 def test_the_quorum_changes_only_by_one() -> None:
@@ -131,29 +136,29 @@ def test_the_quorum_changes_only_by_one() -> None:
         quorum_consequence(2, 4)
 
 
-def test_the_probe_of_the_quorum_reads_log_and_file(host: DriftHost) -> None:
-    host.file("/etc/mesos-master/quorum", "3\n")
-    host.file("/work/replicated_log/CURRENT", "")
-    step = Quorum("/etc/mesos-master/quorum", "3\n", work_dir=f"{host.root}/work")
-    stopped = facts(host.state(step))
-    assert (stopped["ran"], stopped["written"]) == ("yes", "3")
+def test_the_quorum_reads_log_and_file(host: LocalHost, tmp_path: Path) -> None:
+    (tmp_path / "quorum").write_text("3\n")
+    step = Quorum(f"{tmp_path}/quorum", "2\n", work_dir=f"{tmp_path}/work")
+    assert changed(host.plan(step)).gate is None
+    (tmp_path / "work/replicated_log").mkdir(parents=True)
+    assert changed(host.plan(step)).consequence.startswith("quorum 3 -> 2")
 
 
 # 2.2.4 and 2.2.5: address, port and directories
 
 
-def test_a_work_dir_changes_only_with_the_replica_of_the_log(host: DriftHost) -> None:
-    old, new = host.root / "old", host.root / "new"
-    host.file("/etc/mesos-master/work_dir", f"{old}\n")
-    step = Rooted(WorkDir("/etc/mesos-master/work_dir", f"{new}\n", owner=ME, group=MY_GROUP), host.root)
-    assert host.shell.plan(step) is not None  # the master never ran
+def test_a_work_dir_changes_only_with_the_replica_of_the_log(host: LocalHost, tmp_path: Path) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    (tmp_path / "work_dir").write_text(f"{old}\n")
+    step = WorkDir(f"{tmp_path}/work_dir", f"{new}\n", owner=ME, group=MY_GROUP)
+    assert host.plan(step) is not None  # the master never ran
     (old / "replicated_log").mkdir(parents=True)
-    message = rf"(?s)replica of the registry's log is in /old.*mv /old/replicated_log {new}/"
+    message = rf"(?s)replica of the registry's log is in {old}.*mv {old}/replicated_log {new}/"
     with pytest.raises(StepFailed, match=message):
-        host.shell.plan(step)
+        host.plan(step)
     new.mkdir()
     (old / "replicated_log").rename(new / "replicated_log")
-    assert host.shell.plan(step) is not None
+    assert host.plan(step) is not None
 
 
 def test_ip_and_hostname_are_the_address_of_the_host() -> None:
@@ -171,16 +176,18 @@ def defaults(path: str, **changes: str) -> Lines:
     return next(step for step in master_settings(parameters) if isinstance(step, Lines) and step.path == path)
 
 
-def test_the_port_replaces_that_of_the_package(host: DriftHost) -> None:
-    file = host.file("/etc/default/mesos-master", "# of the package\nPORT=5050\nZK=`cat /etc/mesos/zk`\n")
-    apply(host, defaults("/etc/default/mesos-master"))
+def test_the_port_replaces_that_of_the_package(host: LocalHost, tmp_path: Path) -> None:
+    file = tmp_path / "defaults"
+    file.write_text("# of the package\nPORT=5050\nZK=`cat /etc/mesos/zk`\n")
+    host.apply(replace(defaults("/etc/default/mesos-master"), path=str(file)))
     assert file.read_text() == "# of the package\nPORT=8150\nZK=`cat /etc/mesos/zk`\n"
 
 
-def test_a_log_directory_is_one_word_for_bash(host: DriftHost) -> None:
+def test_a_log_directory_is_one_word_for_bash(host: LocalHost, tmp_path: Path) -> None:
     name = "/srv/it's $(here)"  # the parameters refuse such a name
-    file = host.file("/etc/default/mesos", "LOGS=/var/log/mesos\n")
-    apply(host, defaults("/etc/default/mesos", log_dir=name))
+    file = tmp_path / "defaults"
+    file.write_text("LOGS=/var/log/mesos\n")
+    host.apply(replace(defaults("/etc/default/mesos", log_dir=name), path=str(file)))
     shell = subprocess.run(["bash", "-c", f'. {file}; echo "$LOGS"'], capture_output=True, text=True, check=True)
     assert shell.stdout == f"{name}\n"
 
@@ -192,17 +199,11 @@ def test_without_a_cluster_name_the_flag_is_removed() -> None:
 # the services
 
 
-def daemon_state(started: float, installed: int, now: int = 1_700_000_000, up: int = 10_000) -> str:
-    """The output of the probe of a service that started `started` seconds after boot."""
-    lines = ["LoadState=loaded", "ActiveState=active", "SubState=running", "UnitFileState=enabled", "MainPID=7"]
-    lines += ["ActiveEnterTimestampMonotonic=0", f"ticks={int(started * 100)}", "hertz=100", "launch=read"]
-    return "\n".join([*lines, f"now={now}", f"uptime={up}", f"installed={installed}"])
-
-
 def test_a_service_restarts_after_its_package_was_replaced() -> None:
-    step, booted = master_service(site()), 1_700_000_000 - 10_000
-    assert step.plan(daemon_state(500, booted + 400)) is None
-    assert "older than package mesos" in changed(step.plan(daemon_state(500, booted + 600))).diff
+    host = MesosHost().daemon(MASTER, {"quorum": "2"}).write("/etc/mesos-master/quorum", "2\n")
+    step = master_service(site())
+    assert host.install("mesos", "0.28.0-2", int(STARTED) - 100).plan(step) is None
+    assert "older than package mesos" in changed(host.install("mesos", "0.28.0-2", int(STARTED) + 100).plan(step)).diff
 
 
 def test_a_service_watches_its_files_and_their_directory() -> None:
@@ -236,22 +237,22 @@ PORTS = Incompatibility("resource ports", "[8401-8599,8601-9100]", "[8401-8599,8
 
 def test_a_reset_shows_the_lost_tasks_and_needs_a_gate() -> None:
     tasks = ("web.1 (TASK_RUNNING, marathon)", "web.2 (TASK_RUNNING, marathon)")
-    change = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), tasks).plan(f"latest={OLD}\n"))
+    change = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), tasks).plan(MesosHost().register(OLD).state()))
     assert (change.gate, change.summary) == (RESET, "reset: 2 tasks lost")
     assert "-resource ports: [8401-8599,8601-9100]\n+resource ports: [8401-8599,8601-9000]\n" in change.diff
     assert "-task web.1 (TASK_RUNNING, marathon)\n" in change.diff
     assert "web.1 (TASK_RUNNING, marathon); web.2" in change.consequence
-    unknown = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(f"latest={OLD}\n"))
+    unknown = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(MesosHost().register(OLD).state()))
     assert unknown.summary == "reset: unknown tasks lost"
     assert "no master leads" in unknown.consequence
-    state = f"latest={OLD}\nprocess=7 {OLD} /var/lib/mesos/slaves/{OLD}/run web.1 sleep 9\n"
+    state = MesosHost().register(OLD).execute(7, OLD, "web.1").state()
     listed = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(state))
     assert "the host runs web.1" in listed.consequence
 
 
 @pytest.mark.parametrize("latest", ["", NEW])
 def test_another_registration_is_not_reset(latest: str) -> None:
-    assert ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), ()).plan(f"latest={latest}\n") is None
+    assert ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), ()).plan(MesosHost().register(latest).state()) is None
 
 
 @pytest.fixture
@@ -272,27 +273,27 @@ def register(work_dir: Path, slave_id: str) -> None:
     link.symlink_to(work_dir / "meta/slaves" / slave_id)
 
 
-def test_a_reset_stops_the_slave_and_removes_only_the_link(host: DriftHost, work_dir: Path) -> None:
+def test_a_reset_stops_the_slave_and_removes_only_the_link(host: LocalHost, calls: Path, work_dir: Path) -> None:
     before = {path for path in work_dir.rglob("*") if path.name != "latest"}
-    apply(host, ResetSlaveMetadata(str(work_dir), OLD, (PORTS,), ()))
-    assert (host.root / "calls").read_text() == "stop mesos-slave\n"
+    host.apply(ResetSlaveMetadata(str(work_dir), OLD, (PORTS,), ()))
+    assert calls.read_text() == "stop mesos-slave\n"
     assert set(work_dir.rglob("*")) == before
 
 
-def test_a_slave_that_registered_again_meanwhile_is_not_reset(host: DriftHost, work_dir: Path) -> None:
+def test_a_slave_that_registered_again_meanwhile_is_not_reset(host: LocalHost, calls: Path, work_dir: Path) -> None:
     step = ResetSlaveMetadata(str(work_dir), OLD, (PORTS,), ())
-    change = changed(host.shell.plan(step))
+    change = changed(host.plan(step))
     register(work_dir, NEW)
-    frame = host.shell.make(step, change)
+    frame = host.make(step, change)
     assert (frame.status, "registered again" in frame.err) == (1, True)
     assert (work_dir / "meta/slaves/latest").is_symlink()
-    assert not (host.root / "calls").exists()
+    assert not calls.exists()
 
 
-def test_a_slave_that_cannot_be_stopped_is_not_reset(host: DriftHost, work_dir: Path) -> None:
-    (host.root / "bin/systemctl").write_text("#!/bin/sh\nexit 1\n")
+def test_a_slave_that_cannot_be_stopped_is_not_reset(host: LocalHost, calls: Path, work_dir: Path) -> None:
+    (calls.parent / "bin/systemctl").write_text("#!/bin/sh\nexit 1\n")
     step = ResetSlaveMetadata(str(work_dir), OLD, (PORTS,), ())
-    assert host.shell.make(step, changed(host.shell.plan(step))).status == 1
+    assert host.make(step, changed(host.plan(step))).status == 1
     assert (work_dir / "meta/slaves/latest").is_symlink()
 
 
@@ -321,24 +322,29 @@ def tasks(work_dir: Path) -> Iterator[dict[str, subprocess.Popen[bytes]]]:
 
 
 def test_only_executors_of_earlier_slaves_in_this_work_dir_are_ended(
-    host: DriftHost, work_dir: Path, tasks: dict[str, subprocess.Popen[bytes]], monkeypatch: pytest.MonkeyPatch
+    host: LocalHost,
+    calls: Path,
+    work_dir: Path,
+    tasks: dict[str, subprocess.Popen[bytes]],
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(EndLeftoverTasks, "GRACE", 0)
     step = EndLeftoverTasks((str(work_dir),))
-    state = host.shell.probe(step)
+    state = host.probe(step)
     (executor,) = step.leftovers(state)
     assert (executor.executor, executor.slave_id) == ("web.1", OLD)
     assert tasks["old"].pid in executor.pids
     change = changed(step.plan(state))
     assert (change.gate, change.summary) == (RESET, "end 1 executor")
-    assert host.shell.make(step, change).status == 0
+    assert host.make(step, change).status == 0
     assert tasks["old"].wait(5) == -9
     assert tasks["current"].poll() is None
     assert tasks["elsewhere"].poll() is None
 
 
 def test_containers_of_earlier_slaves_are_recognised_by_their_names() -> None:
-    state = f"latest={NEW}\ncontainer=mesos-{OLD}.fdafe28e registry:2\ncontainer=mesos-{NEW}.aa web:1\n"
+    host = MesosHost().register(NEW).contain(f"mesos-{OLD}.fdafe28e", "registry:2").contain(f"mesos-{NEW}.aa", "web:1")
+    state = host.state()
     step = EndLeftoverTasks(("/var/lib/mesos",))
     (executor,) = step.leftovers(state)
     assert (executor.container, executor.executor) == (f"mesos-{OLD}.fdafe28e", "fdafe28e")
@@ -348,28 +354,40 @@ def test_containers_of_earlier_slaves_are_recognised_by_their_names() -> None:
 
 
 def test_a_task_that_starts_between_the_plan_and_the_stop_of_its_slave_is_ended_too(
-    host: DriftHost, work_dir: Path
+    host: LocalHost, calls: Path, work_dir: Path
 ) -> None:
     slave_id = f"{uuid.uuid4()}-S1"
     register(work_dir, slave_id)
     step = EndSlaveTasks((str(work_dir),), slave_id)
-    change = changed(step.plan(f"latest={slave_id}\nslave=active\n"))
+    change = changed(MesosHost().register(slave_id, str(work_dir)).unit("mesos-slave", 7).plan(step))
     assert (change.gate, change.summary) == (RESET, "stop the slave")
     assert change.consequence.endswith(": tasks that Mesos starts there until the slave has stopped")
     environment = {"MESOS_SLAVE_ID": slave_id, "MESOS_DIRECTORY": f"{work_dir}/slaves/{slave_id}/runs/R"}
     with subprocess.Popen(["sleep", "200"], env={**os.environ, **environment}) as late:
         try:
-            assert host.shell.make(step, change).status == 0
+            assert host.make(step, change).status == 0
             assert late.wait(60) == -15
         finally:
             late.kill()
 
 
-@pytest.mark.parametrize("state", [f"latest={OLD}\nslave=inactive\n", f"latest={NEW}\nslave=active\n"])
-def test_a_slave_without_tasks_that_is_stopped_or_registered_again_is_left_alone(state: str) -> None:
-    assert EndSlaveTasks(("/var/lib/mesos",), OLD).plan(state) is None
+def test_containers_that_start_until_the_slave_has_stopped_are_ended_too(
+    host: LocalHost, calls: Path, work_dir: Path
+) -> None:
+    docker = f"""case $1 in
+  (ps) [ -e {calls}.stopped ] || printf '%s\\n' mesos-late-S1.c1 mesos-late-S10.c2 mesos-c3 mesos-dns web;;
+  (inspect) [ "$4" = mesos-c3 ] && echo '[{{"Source":"/w/slaves/late-S1/runs/c3"}}]';;
+  (stop) echo "$@" >> {calls}.stopped;;
+esac"""
+    write_program(calls.parent / "bin", "docker", docker)
+    assert host.make(EndSlaveTasks((str(work_dir),), "late-S1"), Change("stop the slave")).status == 0
+    assert Path(f"{calls}.stopped").read_text() == "stop mesos-late-S1.c1 mesos-c3\n"
+
+
+@pytest.mark.parametrize(("latest", "pid"), [(OLD, 0), (NEW, 7)])
+def test_a_slave_without_tasks_that_is_stopped_or_registered_again_is_left_alone(latest: str, pid: int) -> None:
+    assert MesosHost().register(latest).unit("mesos-slave", pid).plan(EndSlaveTasks(("/var/lib/mesos",), OLD)) is None
 
 
 def test_before_a_registration_no_executor_counts_as_old() -> None:
-    state = f"latest=\nprocess=12 {OLD} /var/lib/mesos/slaves/{OLD}/x web.1 sleep\n"
-    assert EndLeftoverTasks(("/var/lib/mesos",)).plan(state) is None
+    assert MesosHost().execute(12, OLD, "web.1").plan(EndLeftoverTasks(("/var/lib/mesos",))) is None
