@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
+from model_daemons import start, write_unit
 from model_host import ModelHost
 
 from runbook.facts import Unknown
@@ -17,7 +18,6 @@ from runbook.facts.logs import Journal, LogLines, MatchingLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, ProgramPath
 from runbook.services.mesos.reset import latest_path
 
-WRAPPER = "/usr/bin/mesos-init-wrapper"
 HUNG = Unknown("Docker did not answer within 30 s")
 
 
@@ -39,12 +39,10 @@ class MesosHost(ModelHost):
 
     def daemon(self, unit: str, flags: Mapping[str, str] | None = None) -> Self:
         """Add the packaged unit of `mesos-master` or `mesos-slave`. With `flags` it runs, and these are its own."""
-        fragment = f"/usr/lib/systemd/system/{unit}.service"
-        self.write(fragment, f"[Service]\nExecStart={WRAPPER} {unit.removeprefix('mesos-')}\nKillMode=process\n")
-        self.write(WRAPPER, "#!/bin/bash\n")
-        self.unit(unit, 0 if flags is None else 7, fragment=fragment)
+        command = f"ExecStart=/usr/bin/mesos-init-wrapper {unit.removeprefix('mesos-')}"
+        write_unit(self, unit, command, "KillMode=process", package="mesos")
         if flags is not None:
-            self.run(7, f"/usr/sbin/{unit}", *(f"--{name}={value}" for name, value in flags.items()))
+            start(self, unit, [f"--{name}={value}" for name, value in flags.items()])
         return self
 
     def register(self, slave_id: str, work_dir: str = "/var/lib/mesos") -> Self:

@@ -13,6 +13,7 @@ from fake_slaves import SITE, FakeSlaves
 from loopback import Loopback, Request, answer
 from mesos_payloads import payload
 from mesos_site import site
+from model_daemons import start, write_unit, write_variables
 from model_mesos import MesosHost
 
 from runbook.board.readers import event_of
@@ -184,12 +185,12 @@ def test_an_event_about_an_instance_shows_its_app_and_condition() -> None:
 
 def test_a_process_of_1_8_is_compared_with_its_variables() -> None:
     source, file = steps.flag_source(MARATHON_1_8), "/etc/default/marathon"
-    state = (
-        f"script=/usr/share/marathon/bin/marathon\nassigned={file} MARATHON_HOSTNAME\n"
-        f"variable={file} MARATHON_HOSTNAME a\nsourced=yes\nruns=java\nruns=mesosphere.marathon.Main\n"
-    )
-    assert Flags.read(source, f"{state}environ=MARATHON_HOSTNAME a\n").differences(frozenset()) == {}
-    differences = Flags.read(source, f"{state}environ=MARATHON_HOSTNAME b\n").differences(frozenset())
+    host = write_variables(MesosHost(), file, {"MARATHON_HOSTNAME": "a"})
+    write_unit(host, "marathon", f"EnvironmentFile={file}", "ExecStart=/usr/share/marathon/bin/marathon")
+    start(host, "marathon", (), {"MARATHON_HOSTNAME": "a"})
+    assert Flags.read(source, host.facts()).differences(frozenset()) == {}
+    start(host, "marathon", (), {"MARATHON_HOSTNAME": "b"})
+    differences = Flags.read(source, host.facts()).differences(frozenset())
     assert differences == {"process, MARATHON_HOSTNAME": ("b", f"a ({file})")}
 
 

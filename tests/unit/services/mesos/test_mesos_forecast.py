@@ -8,6 +8,7 @@ import pytest
 from given_facts import printing
 from mesos_payloads import payload, text
 from mesos_site import site
+from model_daemons import start
 from model_mesos import MesosHost
 
 from runbook.errors import HostUnreachable
@@ -48,15 +49,14 @@ def slave_host(
         files |= {f"resources/{name}": value for name, value in entries.items()}
         flags["resources"] = ";".join(f"{name}:{value}" for name, value in entries.items())
     flags |= {"master": SITE.mesos_zk, "log_dir": "/var/log/mesos"}
-    host = MesosHost(journal=refusal).daemon(SLAVE, flags if running else None).register(slave_id, work_dir)
+    host = MesosHost(journal=refusal).daemon(SLAVE).register(slave_id, work_dir)
     for name, value in files.items():
         host.write(f"/etc/mesos-slave/{name}", f"{value}\n", touched_at)
     variables = {"/etc/default/mesos": "LOGS=/var/log/mesos", "/etc/default/mesos-slave": "MASTER=`cat /etc/mesos/zk`"}
     for path, line in (variables | {"/etc/mesos/zk": SITE.mesos_zk}).items():
         host.write(path, f"{line}\n")
     if running:
-        environment = {"LOGS": "/var/log/mesos", "MASTER": SITE.mesos_zk}
-        host.run(7, *host.processes[7].arguments, environment=environment)
+        start(host, SLAVE, [f"--{name}={value}" for name, value in flags.items()])
     return host.write(f"{work_dir}/meta/boot_id", booted)
 
 

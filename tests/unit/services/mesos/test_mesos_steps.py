@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from local_host import ME, MY_GROUP, LocalHost, write_program
 from mesos_site import site
+from model_daemons import start
 from model_host import STARTED, ModelHost
 from model_mesos import MesosHost
 
@@ -123,7 +124,7 @@ def test_the_quorum_needs_a_gate_only_after_the_first_start() -> None:
 def test_single_master_mode_cannot_be_left(written: int, process: tuple[list[str], dict[str, str]] | None) -> None:
     host = quorum_host(written, ran=True)
     if process:
-        host.daemon(MASTER, {}).run(7, "/usr/sbin/mesos-master", *process[0], environment=process[1])
+        start(host, MASTER, *process)
     flags = Flags.read(flag_source(MASTER), host.facts())
     (step,) = fitted([quorum(site())], flags)
     with pytest.raises(StepFailed, match=r"(?s)single-master mode.*replicated_log away"):
@@ -304,16 +305,16 @@ def test_a_slave_that_cannot_be_stopped_is_not_reset(host: LocalHost, calls: Pat
 def tasks(work_dir: Path) -> Iterator[dict[str, subprocess.Popen[bytes]]]:
     """A task of an earlier slave that ignores SIGTERM, one of the current slave, and one of another Mesos."""
 
-    def start(slave: str, directory: Path, command: str) -> subprocess.Popen[bytes]:
+    def run(slave: str, directory: Path, command: str) -> subprocess.Popen[bytes]:
         sandbox = f"{directory}/slaves/{slave}/frameworks/F/executors/web.1/runs/R"
         environment = {"MESOS_SLAVE_ID": slave, "MESOS_DIRECTORY": sandbox, "MESOS_EXECUTOR_ID": "web.1"}
         return subprocess.Popen(["sh", "-c", command], env={**os.environ, **environment})
 
     register(work_dir, NEW)
     processes = {
-        "old": start(OLD, work_dir, "trap '' TERM; while :; do sleep 0.2; done"),
-        "current": start(NEW, work_dir, "sleep 60; :"),
-        "elsewhere": start(OLD, work_dir.parent / "other", "sleep 60; :"),
+        "old": run(OLD, work_dir, "trap '' TERM; while :; do sleep 0.2; done"),
+        "current": run(NEW, work_dir, "sleep 60; :"),
+        "elsewhere": run(OLD, work_dir.parent / "other", "sleep 60; :"),
     }
     yield processes
     for process in processes.values():
