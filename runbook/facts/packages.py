@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
+from runbook.facts.host import HostFacts
 
 _RPM = "rpm"
 _NOT_INSTALLED = re.compile(r"(?m)^package (\S+) is not installed$")
@@ -54,6 +55,35 @@ class InstalledPackage(Fact[PackageVersion]):
         missing = _NOT_INSTALLED.findall(fetched.out)
         answers: dict[Self, FactAnswer[PackageVersion]] = {fact: Missing() for fact in asked if fact.name in missing}
         return answers | {fact: Found(packages[fact.name]) for fact in asked if fact.name in packages}
+
+
+def installed_version(host: HostFacts, name: str) -> str:
+    """Return the `version-release` of a package; empty if it is not installed. Raises FactUnknown."""
+    package = host.value(InstalledPackage(name))
+    return package.version if package else ""
+
+
+@dataclass(frozen=True)
+class ProvidedVersions(Fact[frozenset[str]]):
+    """The versions, as `[EPOCH:]VERSION[-RELEASE]` or empty, in which installed packages provide a capability."""
+
+    capability: str
+
+    program = _RPM
+    script = r'''exec rpm -q --qf '[%{PROVIDENAME}\t%{PROVIDEVERSION}\n]' --whatprovides "$@"'''
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[frozenset[str]]]:
+        if is_broken(fetched):
+            return {}
+        rows = re.findall(r"(?m)^(.+)\t(.*)$", fetched.out)
+        answers: dict[Self, FactAnswer[frozenset[str]]] = {}
+        for fact in asked:
+            if versions := frozenset(version for name, version in rows if name == fact.capability):
+                answers[fact] = Found(versions)
+            elif f"no package provides {fact.capability}" in fetched.out.splitlines():
+                answers[fact] = Missing()
+        return answers
 
 
 @dataclass(frozen=True)

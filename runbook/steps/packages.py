@@ -9,33 +9,23 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileDigest
+from runbook.facts.packages import InstalledPackage, installed_version
 from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.step import ANYTHING, Change, StateStep, check_name
-from runbook.remote.queries import Queries, Query
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.engine.step import ANYTHING, Change, StateStep, check_name, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package
-from runbook.steps.saved import install_script, presence_probe, to_install, with_files
+from runbook.steps.saved import install_script, to_install, with_files
 
 if TYPE_CHECKING:
     from runbook.site import Role, Site
     from runbook.site.software import SavedPackage, Software
 
 _NONE = "not installed"
-
-VERSION = Query("exec rpm -q --qf '%{VERSION}-%{RELEASE}  %{NAME}\\n' \"$@\"")
-"""The `version-release` of installed packages. Source: rpm(8), 'Query options'."""
-
-# rpm prints a line for each installed version; the last one counts.
-_PROBE = """\
-v=${{{version}-$(rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {package} 2>/dev/null)}} || v=
-v=${{v##*[[:space:]]}}; echo "installed=$v"
-"""
-
-
-def _installed(package: str) -> str:
-    return _PROBE.format(version=VERSION.variable(package), package=quote(package))
 
 
 @dataclass(frozen=True)
@@ -67,22 +57,14 @@ class Package(StateStep, DaemonStep):
         return f"package {self.name}"
 
     @property
-    def queries(self) -> Queries:
-        return ((VERSION, self.name),)
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (InstalledPackage(self.name),)
 
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.name)
 
     def with_choice(self, chosen: str) -> Package:
         return self if self.software else replace(self, chosen=chosen)
-
-    def probe(self) -> str:
-        text = _installed(self.name)
-        if self.version is None:
-            text += yum.newest_probe(self.name, self.software, is_missing='[ -z "$v" ]')
-        if self.software and self.saved:
-            text += presence_probe(self.software, [self.saved, *self._dependencies])
-        return text
 
     @property
     def saved(self) -> SavedPackage | None:
@@ -97,8 +79,9 @@ class Package(StateStep, DaemonStep):
         change = super().plan(state, pending)
         if change is None:
             return None
+        host = host_of(state)
         if self.version is None:
-            change = self._with_version(change, state, pending)
+            change = self._with_version(change, host, pending)
         if self.software is None:
             if self.version and not yum.is_exact(self.version):
                 message = f"{self.version} is not an exact version of {self.name}, so yum would choose one"
@@ -107,25 +90,26 @@ class Package(StateStep, DaemonStep):
             return change
         if (saved := self.saved) is None:
             raise StepFailed(*self.software.lacks(self.name, self.version))
-        return with_files(change, self.software, [saved, *to_install(self._dependencies, state, saved.version)], state)
+        return with_files(change, self.software, [saved, *to_install(self._dependencies, host, saved.version)], host)
 
-    def _with_version(self, change: Change, state: str, pending: frozenset[str]) -> Change:
+    def _with_version(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
         """Return the first installation with the version that it takes; without one if that is not known yet."""
         if self.chosen:
             version, remark = self.chosen, "as first planned"
         elif any(path == ANYTHING or path.startswith("/etc/yum") for path in pending):
             return change  # an earlier step may add a repository
         else:
-            version, remark = yum.newest(self.name, state), "the newest"
-            if skipped := yum.skipped_repositories(state):
-                remark += f" without the repositories that gave no packages: {', '.join(skipped)}"
+            offer = yum.newest(host, self.name, self.software)
+            version, remark = offer.version, "the newest"
+            if offer.skipped:
+                remark += f" without the repositories that gave no packages: {', '.join(offer.skipped)}"
         if not version:
             return change
         diff = before_after({self.name: (_NONE, version)})
         return replace(change, summary=f"{change.summary} {version}, {remark}", diff=diff, chosen=version)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        installed = facts(state)["installed"]
+        installed = installed_version(host_of(state), self.name)
         return {self.name: (installed or _NONE, self.version or installed or "any version")}
 
     def summary(self, differences: Differences) -> str:
@@ -171,26 +155,19 @@ class Rpm(DaemonStep):
         return artifact_path(self.sha256, self.file.name)
 
     @property
-    def queries(self) -> Queries:
-        return ((VERSION, self.package),)
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (InstalledPackage(self.package),)
 
     def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.package)
 
-    def probe(self) -> str:
-        remote = quote(self._remote)
-        return _installed(self.package) + (
-            f'if [ -z "$v" ] || [ "$v" != {quote(self.version)} ]; then\n'
-            f"  s=$(sha256sum 2>/dev/null < {remote}) || s=\n"
-            f'  if [ "${{s%% *}}" = {self.sha256} ]; then echo staged=yes; else echo staged=no; fi\nfi\n'
-        )
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = facts(state)
-        installed = present["installed"]
+        host = host_of(state)
+        installed = installed_version(host, self.package)
         if installed == self.version:
             return None
-        uploads = () if present["staged"] == "yes" else (Upload(self.file, self.sha256, self._remote),)
+        is_staged = host.value(FileDigest(self._remote)) == self.sha256
+        uploads = () if is_staged else (Upload(self.file, self.sha256, self._remote),)
         summary = f"{'upload and ' if uploads else ''}install {self.file.name}"
         diff = before_after({self.package: (installed or _NONE, self.version)})
         return Change(summary, diff, actions=("replace" if installed else "install",), uploads=uploads)

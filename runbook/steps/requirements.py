@@ -13,15 +13,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from runbook.errors import StepFailed
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import quote
+from runbook.facts import HostFacts
+from runbook.facts.packages import ProvidedVersions
 from runbook.steps.rpm_header import Tag, header_of
 
 if TYPE_CHECKING:
     from runbook.site.software import SavedPackage, Software
 
 _COMPARISON, _EQUAL = 0b1110, 0b1000
-_PROVIDED = "rpm -q --qf '[provided=%{{PROVIDENAME}} %{{PROVIDEVERSION}}\\n]' --whatprovides {names} 2>/dev/null || :\n"
 
 
 class _Capabilities(NamedTuple):
@@ -31,28 +30,18 @@ class _Capabilities(NamedTuple):
     required: dict[str, str]
 
 
-def requirements_probe(software: Software, packages: Sequence[SavedPackage]) -> str:
-    """Return the sh text that prints the installed versions of what these packages require exactly."""
-    names = {name for package in packages for name in _capabilities(software.path(package)).required}
-    return _PROVIDED.format(names=" ".join(map(quote, sorted(names)))) if names else ""
-
-
-def require_fit(software: Software, packages: Sequence[SavedPackage], state: str) -> None:
-    """Raise StepFailed if packages that are installed together require another version than the host has.
-
-    state: the output of `requirements_probe`.
-    """
-    installed: dict[str, set[str]] = {}
-    for line in values(state, "provided"):
-        name, _, version = line.partition(" ")
-        installed.setdefault(name, set()).add(version)
+def require_fit(software: Software, packages: Sequence[SavedPackage], host: HostFacts) -> None:
+    """Raise StepFailed if packages that are installed together require another version than the host has."""
     capabilities = {package.name: _capabilities(software.path(package)) for package in packages}
     brought = {name for own in capabilities.values() for name in own.provided}
+    needed = sorted({name for own in capabilities.values() for name in own.required} - brought)
+    host.load(map(ProvidedVersions, needed))
+    installed = {name: versions for name in needed if (versions := host.value(ProvidedVersions(name)))}
     conflicts = {
         package: f"the saved {package} requires {name} {version}, but the host has {', '.join(sorted(installed[name]))}"
         for package, own in capabilities.items()
         for name, version in own.required.items()
-        if name in installed and name not in brought
+        if name in installed
         if not any(_matches(version, present) for present in installed[name])
     }
     if conflicts:

@@ -11,65 +11,59 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
-from runbook.remote.engine.step import ANYTHING, Change, Step
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import ProgramPath
+from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
-from runbook.steps.requirements import require_fit, requirements_probe
+from runbook.steps.requirements import require_fit
 from runbook.steps.rpm_header import CONFIG, GHOST, Tag, header_of
 from runbook.wording import first
 
 if TYPE_CHECKING:
     from runbook.site.software import SavedPackage, Software
 
-_PRESENT = """\
-for p in {names}; do rpm -q --qf 'present=%{{NAME}} %{{VERSION}}-%{{RELEASE}}\\n' "$p" 2>/dev/null || :; done
-"""
 
-
-def presence_probe(software: Software, packages: Sequence[SavedPackage]) -> str:
-    """Return the sh text that prints the installed versions of these packages, and of what they require exactly."""
-    if not packages:
-        return ""
-    names = " ".join(quote(package.name) for package in packages)
-    return _PRESENT.format(names=names) + requirements_probe(software, packages)
-
-
-def to_install(packages: Sequence[SavedPackage], state: str, version: str = "") -> list[SavedPackage]:
-    """Return the packages that are not installed, from the output of `presence_probe`.
+def to_install(packages: Sequence[SavedPackage], host: HostFacts, version: str = "") -> list[SavedPackage]:
+    """Return the packages that are not installed. Raises FactUnknown.
 
     An installed dependency keeps its version, unless it is saved in `version`, that of the package that needs it: both
     are then parts of one program, like docker-engine and docker-engine-selinux.
     """
-    present = values(state, "present")
-    names = {line.partition(" ")[0] for line in present}
+    installed = host.existing(InstalledPackage(package.name) for package in packages)
+    present = {package.name: package.version for package in installed}
     return [
         package
         for package in packages
-        if package.name not in names or (package.version == version and f"{package.name} {version}" not in present)
+        if package.name not in present or (package.version == version and present[package.name] != version)
     ]
 
 
-def missing_on(site: Site, host: HostParameters, software: Software, state: str, has_java: bool) -> list[SavedPackage]:
-    """Return the packages that a rollout would install on a host. `state`: the output of `presence_probe` for all."""
+def missing_on(
+    site: Site, host: HostParameters, software: Software, facts: HostFacts, has_java: bool
+) -> list[SavedPackage]:
+    """Return the packages that a rollout would install on a host. Raises FactUnknown."""
+    facts.load(InstalledPackage(package.name) for package in software.contents.packages)
     missing = []
     if not has_java and any("java" in ROLES[role].tools for role in host.roles):
-        missing += to_install(software.packages(software.contents.java), state)
+        missing += to_install(software.packages(software.contents.java), facts)
     for parameter in sorted({parameter for role in host.roles if (parameter := ROLES[role].package)}):
         section = site.value(parameter.removesuffix(".package"))
         package = software.package(section.package, section.version)
-        if package and to_install([package], state, section.version or ""):
-            missing += [package, *to_install(software.packages(package.needs), state, package.version)]
+        if package and to_install([package], facts, section.version or ""):
+            missing += [package, *to_install(software.packages(package.needs), facts, package.version)]
     return missing
 
 
-def with_files(change: Change, software: Software, packages: Sequence[SavedPackage], state: str) -> Change:
+def with_files(change: Change, software: Software, packages: Sequence[SavedPackage], host: HostFacts) -> Change:
     """Return the change with the uploads of these packages, and their names in its diff.
 
-    Raises StepFailed if they do not fit the host. `state`: the output of `presence_probe`.
+    Raises StepFailed if they do not fit the host.
     """
-    require_fit(software, packages, state)
+    require_fit(software, packages, host)
     uploads = tuple(
         Upload(software.path(saved), saved.sha256, artifact_path(saved.sha256, PurePosixPath(saved.file).name))
         for saved in packages
@@ -112,15 +106,20 @@ class Dependencies(Step):
     def label(self) -> str:
         return f"packages of {self.of}"
 
-    def probe(self) -> str:
-        needless = f"! command -v {quote(self.unless)} >/dev/null || echo needless=yes\n" if self.unless else ""
-        return needless + presence_probe(self.software, self.software.packages(self.files))
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        if self.unless:
+            return (ProgramPath(self.unless),)
+        return [InstalledPackage(package.name) for package in self.software.packages(self.files)]
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if "needless" in facts(state) or not (packages := to_install(self.software.packages(self.files), state)):
+        host = host_of(state)
+        if self.unless and host.value(ProgramPath(self.unless)):
+            return None
+        if not (packages := to_install(self.software.packages(self.files), host)):
             return None
         summary = f"upload and install {first([package.name for package in packages], 3)}"
-        return with_files(Change(summary), self.software, packages, state)
+        return with_files(Change(summary), self.software, packages, host)
 
     def script(self, change: Change) -> str:
         return install_script(change)

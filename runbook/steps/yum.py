@@ -8,26 +8,23 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts import HostFacts
+from runbook.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
+from runbook.remote.ssh.shell import quote
 
 if TYPE_CHECKING:
     from runbook.site.software import Software
 
 _LITERAL = "--setopt=obsoletes=0"
 """Otherwise yum 3 installs the newest package that obsoletes the named one. That still replaces what it obsoletes."""
-_SKIPPING = "--setopt='*.skip_if_unavailable=1' --setopt=retries=1"
-"""Otherwise one dead repository fails every command, and a silent one is waited for ten times."""
-_QUERY = f"LC_ALL=C timeout 45 yum -q {_SKIPPING} --setopt=timeout=10"
 
-# yum keeps metadata for 6 hours, and `list` ignores its age. `clean` names the enabled repositories, and `repolist`
-# those that have metadata. dnf's `clean` names none.
+# yum keeps metadata for 6 hours. `skipped` decides as `OfferedPackage` does, for the report of a failure.
 _REFRESH = rf"""
 enabled=$(LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null |
   sed -n '/^Cleaning repos:/,$ s/^\(Cleaning repos\| *\): //p')
 skipped() {{
   [ -n "$enabled" ] || return 0
-  usable=$({_QUERY} repolist 2>/dev/null)
+  usable=$({QUERY} repolist 2>/dev/null)
   for id in $enabled; do
     printf '%s\n' "$usable" | grep -q "^[!*]*${{id}}[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
   done
@@ -79,35 +76,13 @@ failed() {
 """Defines the sh function `failed NAME SPEC`, which reports what yum has done since, and fails."""
 
 
-def newest_probe(package: str, software: Software | None = None, *, is_missing: str = "") -> str:
-    """Return the sh text that prints what the repositories, or `software` in their place, offer of a package.
-
-    It changes nothing but yum's cache, and asks yum only if the package is not installed. `is_missing` is an sh
-    condition for that, from a probe that has asked rpm already.
-    """
-    if software:
-        saved = software.package(package)
-        offered = f"{package}.saved {saved.version}" if saved else software.lacks(package, None)[0]
-        return f"echo {quote(f'offered={offered}')}\n"
-    name = quote(package)
-    condition = is_missing or f"! rpm -q {name} >/dev/null 2>&1"
-    return (
-        f"if {condition}; then{_REFRESH}"
-        f"echo \"offered=$({_QUERY} list available {name} 2>&1 | tr '\\n' ' ')\"\n"
-        "skipped skipped_repository=\nfi\n"
-    )
-
-
-def newest(package: str, state: str) -> str:
-    """Return the `version-release` that yum would install, from the output of `newest_probe`; empty if unknown."""
-    # yum breaks the row after a long name, and prints the epoch.
-    row = re.search(rf"(?:^|\s){re.escape(package)}\.\w+\s+(?:\d+:)?(\d\S*-\S+)", facts(state).get("offered", ""))
-    return row[1] if row else ""
-
-
-def skipped_repositories(state: str) -> list[str]:
-    """Return the enabled repositories that gave no packages, from the output of `newest_probe`."""
-    return list(values(state, "skipped_repository"))
+def newest(host: HostFacts, package: str, software: Software | None = None) -> Offer:
+    """Return what the repositories, or `software` in their place, offer of a package. Raises FactUnknown."""
+    if software is None:
+        return host.need(OfferedPackage(package))
+    if saved := software.package(package):
+        return Offer(saved.version)
+    return Offer("", software.lacks(package, None)[0])
 
 
 def is_exact(version: str) -> bool:
@@ -119,7 +94,7 @@ def is_exact(version: str) -> bool:
 def install_exactly(package: str, version: str) -> str:
     """Return the sh text that installs this `version-release` of a package with its dependencies, or fails."""
     name, spec = quote(package), quote(f"{package}-{version}")
-    yum, failed = f"yum -y -q {_LITERAL} {_SKIPPING}", f"failed {name} {spec}"
+    yum, failed = f"yum -y -q {_LITERAL} {SKIPPING}", f"failed {name} {spec}"
     # If a newer version is installed, `yum install` of yum 3 prints 'nothing to do' and succeeds.
     return (
         f"{_HIDDEN}{_REFRESH}{_FAILED}"

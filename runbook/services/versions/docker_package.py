@@ -1,34 +1,38 @@
-"""Which package provides Docker's daemon on a host, whatever its name.
+"""Which package provides Docker's daemon on a host, whatever its name, and which storage the daemon uses.
 
 Sources: rpm(8); docker-ce.spec, which obsoletes docker-engine.
 """
 
 from __future__ import annotations
 
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts import Found, HostFacts
+from runbook.facts.docker import DockerInfo
+from runbook.facts.files import PathStatus
+from runbook.facts.packages import InstalledPackage, OwningPackage
 from runbook.steps.daemons import DOCKER_PACKAGES
 
-_PROBE = """\
-docker_package() {{
-  for _name in {names} '-f /usr/bin/dockerd' '-f /usr/lib/systemd/system/docker.service'; do
-    case $_name in (-f*) [ -e "${{_name#-f }}" ] || continue;; esac
-    if _answer=$(LC_ALL=C rpm -q --qf '%{{VERSION}}-%{{RELEASE}}  %{{NAME}}\\n' $_name 2>&1); then
-      _version=${{_answer%  *}}; echo "${{_answer##* }} ${{_version##*[[:space:]]}}"; return
-    fi
-    case $_answer in (*error:*) echo "${{_name##*/}} ?"; return;; esac
-  done
-}}
-docker_rpm=$(docker_package); echo "docker_rpm=$docker_rpm"
-"""
+_FILES = ("/usr/bin/dockerd", "/usr/lib/systemd/system/docker.service")
 
 
-def docker_probe(preferred: str = "") -> str:
-    """Return the sh text whose output `installed_docker` reads. It also sets `$docker_rpm` to `NAME VERSION`."""
-    names = dict.fromkeys(filter(None, (preferred, *DOCKER_PACKAGES)))
-    return _PROBE.format(names=" ".join(map(quote, names)))
+def docker_packages(preferred: str = "") -> list[InstalledPackage]:
+    """Return the facts that `installed_docker` asks first."""
+    return [InstalledPackage(name) for name in dict.fromkeys((preferred, *DOCKER_PACKAGES)) if name]
 
 
-def installed_docker(output: str) -> tuple[str, str] | None:
-    """Return the name and the `version-release` of Docker's package, or None. The version is `?` if rpm fails."""
-    name, _, version = facts(output).get("docker_rpm", "").partition(" ")
-    return (name, version) if name else None
+def installed_docker(host: HostFacts, preferred: str = "") -> tuple[str, str] | None:
+    """Return the name and the `version-release` of Docker's package; None if there is none. Raises FactUnknown."""
+    packages = host.existing(docker_packages(preferred))
+    if not packages:
+        owners = host.existing(OwningPackage(file.path) for file in host.existing(map(PathStatus, _FILES)))
+        packages = host.existing(map(InstalledPackage, owners))
+    if not packages:
+        return None
+    return packages[0].name, packages[0].version
+
+
+def storage_driver(host: HostFacts) -> tuple[str, str]:
+    """Return Docker's storage driver and its `Supports d_type`; empty if unknown, which `lost_storage` allows for."""
+    report = host[DockerInfo()]
+    if not isinstance(report, Found):
+        return "", ""
+    return report.value.values.get("Storage Driver", ""), report.value.values.get("Supports d_type", "")

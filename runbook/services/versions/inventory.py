@@ -5,18 +5,21 @@ Sources: rpm(8); proc(5). The daemons of Mesos, and Marathon, load a library who
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import unit_properties, values
-from runbook.remote.ssh.shell import Facts, facts, quote
-from runbook.services.versions.docker_package import docker_probe
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.daemons import daemon_processes, main_pid
+from runbook.facts.files import FileText, PathStatus, matching_files
+from runbook.facts.packages import InstalledPackage, installed_version
+from runbook.facts.processes import Process, Processes
+from runbook.facts.system import Clock
+from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.hosts import Hosts
+from runbook.services.versions.docker_package import docker_packages, installed_docker
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
-from runbook.steps.move_me import DAEMON_PROCESSES, HERTZ, started_at, watched
-from runbook.steps.yum import newest as newest
-from runbook.steps.yum import newest_probe as newest_probe
 
 PACKAGED: Mapping[Role, Component] = {
     "mesos_master": Component.MESOS,
@@ -31,44 +34,21 @@ UNREADABLE = "?"
 EARLIER = "an earlier package"
 """The version of a daemon that started before its package was installed, if the process does not reveal more."""
 
-_PACKAGES = """\
-package() {
-  answer=$(LC_ALL=C rpm -q --qf 'is %{VERSION}-%{RELEASE} %{INSTALLTIME}\\n' "$2" 2>&1)
-  case $answer in
-    (*error:*) echo "package=$1 ? 0";;
-    (*"is not installed"*) ;;
-    (*"is "[0-9]*) echo "package=$1 ${answer##*is }";;
-    (*) echo "package=$1 ? 0";;
-  esac
-}
-"""
+_UNITS: Mapping[Role, str] = {"mesos_master": "mesos-master", "mesos_slave": "mesos-slave", "marathon": "marathon"}
+_CGROUP_V2 = PathStatus("/sys/fs/cgroup/cgroup.controllers")
 
-# Field 22 of /proc/PID/stat is the start of a process in clock ticks since boot.
-_DAEMONS = r"""
-echo "hertz=$_hertz"
-for pair in "mesos_master:$master" "mesos_slave:$slave" "marathon:$marathon"; do
-  pid=${pair#*:}
-  { read -r stat < "/proc/${pid:-0}/stat"; } 2>/dev/null || continue
-  set -- ${stat##*) }
-  echo "daemon=${pair%:*} ${20} $(sed -n '/\/libmesos-/ { s|.*/libmesos-||p; q; }' "/proc/$pid/maps" 2>/dev/null)"
-done
-systemctl show -p ExecStart mesos-slave 2>/dev/null | sed -n 's/.*mesos-init-wrapper \([a-z]*\).*/slave=mesos-\1/p'
-"""
 
-# The unit's main process may be a wrapper, whose command line does not show the flags. A wrapper loads no libmesos.
-_WORK_DIR = r"""
-for pid in $slave $(daemon_processes 'mesos-(slave|agent)' '.*'); do
-  grep -qsF /libmesos- "/proc/$pid/maps" || continue
-  grep -qszE '^(--work_dir|MESOS_WORK_DIR)=' "/proc/$pid/cmdline" "/proc/$pid/environ" || echo work_dir=unset
-done
-"""
+def has_cgroup_v2(host: HostFacts) -> bool:
+    """Return whether only the unified hierarchy is mounted (the kernel's cgroup-v2.rst, 'Core Interface Files')."""
+    return host.value(_CGROUP_V2) is not None
 
-CGROUP = '[ ! -e /sys/fs/cgroup/cgroup.controllers ] || echo "cgroup=2"\n'
-"""Prints `cgroup=2` if only the unified hierarchy is mounted (the kernel's cgroup-v2.rst, 'Core Interface Files')."""
 
-STORAGE_DRIVER = (
-    "timeout 20 docker info 2>/dev/null | sed -n 's/^ *Storage Driver: /driver=/p; s/^ *Supports d_type: /d_type=/p'\n"
-)
+def zookeeper_jar_version(host: HostFacts, home: str) -> str:
+    """Return the version in the name of ZooKeeper's jar; empty if there is none. Raises FactUnknown."""
+    jars = [jar for place in (home, f"{home}/lib") for jar in matching_files(host, f"{place}/zookeeper-[0-9]*.jar")]
+    if not jars:
+        return ""
+    return jars[-1].name.removeprefix("zookeeper-").removesuffix(".jar")
 
 
 def package_of(site: Site, component: Component) -> tuple[str, str | None]:
@@ -77,16 +57,45 @@ def package_of(site: Site, component: Component) -> tuple[str, str | None]:
     return section.package, section.version
 
 
-def question(site: Site) -> str:
-    """Return the sh text whose output `HostVersions.read` reads. It changes nothing."""
-    components = (Component.MESOS, Component.MARATHON)
-    calls = "".join(f"package {component} {quote(package_of(site, component)[0])}\n" for component in components)
-    calls += docker_probe(site.docker.package)
-    calls += f'docker_name=${{docker_rpm%% *}}; package {Component.DOCKER} "${{docker_name:-docker}}"\n'
-    calls += unit_properties("mesos-master", master="MainPID")
-    calls += unit_properties("mesos-slave", slave="MainPID")
-    calls += unit_properties("marathon", marathon="MainPID")
-    return f"(\n{_PACKAGES}{calls}{HERTZ}{_DAEMONS}{DAEMON_PROCESSES}{_WORK_DIR}{CGROUP}{watched(['/'])})\n"
+def _installed(site: Site, host: HostFacts, component: Component) -> str:
+    """Return the version of a component's package: empty if there is none, or UNREADABLE."""
+    name, _ = package_of(site, component)
+    try:
+        if component is not Component.DOCKER:
+            return installed_version(host, name)
+        _, version = installed_docker(host, name) or (name, "")
+    except FactUnknown:
+        return UNREADABLE
+    return version
+
+
+def _maps(pid: int) -> FileText:
+    return FileText(f"/proc/{pid}/maps")
+
+
+def _library(host: HostFacts, pid: int) -> list[str]:
+    """Return the end of the name of a process's libmesos, and `(deleted)` if it was replaced. Only root sees it."""
+    maps = host.value(_maps(pid))
+    library = re.search(rb"/libmesos-(.*)", maps.content or b"") if maps else None
+    return library[1].decode(errors="replace").split() if library else []
+
+
+def _has_default_work_dir(host: HostFacts) -> bool:
+    # The unit's main process may be a wrapper, whose command line does not show the flags. A wrapper loads no libmesos.
+    slaves = daemon_processes(host, "mesos-(slave|agent)")
+    if pid := main_pid(host, _UNITS["mesos_slave"]):
+        slaves += host.existing([Process(pid)])
+    for slave in slaves:
+        has_flag = any(argument.startswith("--work_dir=") for argument in slave.arguments)
+        if not has_flag and "MESOS_WORK_DIR" not in (slave.variables or {}) and _library(host, slave.pid):
+            return True
+    return False
+
+
+def _slave_program(host: HostFacts) -> str:
+    unit = host.value(Unit(_UNITS["mesos_slave"])) or NO_UNIT
+    names = re.findall(r"mesos-init-wrapper ([a-z]+)", unit.properties.get("ExecStart", ""))
+    return f"mesos-{names[-1]}" if names else ""
 
 
 @dataclass(frozen=True)
@@ -108,33 +117,35 @@ class HostVersions:
     default_work_dir: bool = False
 
     @classmethod
-    def read(cls, output: str) -> HostVersions:
-        """Parse the output of `question`."""
-        present = facts(output)
-        packages = {Component(words[0]): words[1:] for words in map(str.split, values(output, "package"))}
-        daemons = {words[0]: words[1:] for words in map(str.split, values(output, "daemon"))}
+    def read(cls, site: Site, host: HostFacts) -> HostVersions:
+        """Read the versions on a host. Raises FactUnknown, but not for rpm's failures."""
+        packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
+        units = map(Unit, _UNITS.values())
+        host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])
+        installed = {component: version for component in packages if (version := _installed(site, host, component))}
+        processes = host.need(Processes()).processes
+        pids = {role: pid for role, unit in _UNITS.items() if (pid := main_pid(host, unit)) in processes}
+        host.load(map(_maps, pids.values()))
         running: dict[Role, str] = {}
         outdated: set[Role] = set()
-        for role, component in PACKAGED.items():
-            if role not in daemons or component not in packages:
+        for role, pid in pids.items():
+            component, library = PACKAGED[role], _library(host, pid)
+            if component not in installed:
                 continue
-            (version, installed_at, *_), (ticks, *library) = packages[component], daemons[role]
-            started = started_at(Facts(present | {"ticks": ticks}))
-            running[role] = version
-            if started is None or int(installed_at) > started:
-                loaded = library[0].removesuffix(".so") if library and component is Component.MESOS else EARLIER
-                running[role] = loaded
+            running[role] = installed[component]
+            started = host.need(Clock()).time_of(processes[pid].started)
+            if installed[component] != UNREADABLE and host.need(packages[component]).installed > started:
+                running[role] = library[0].removesuffix(".so") if library and component is Component.MESOS else EARLIER
                 outdated.add(role)
             elif "(deleted)" in library:
                 outdated.add(role)
-        installed = {component: words[0] for component, words in packages.items()}
         return cls(
             installed,
             running,
             frozenset(outdated),
-            cgroup_v2=present.get("cgroup") == "2",
-            slave_program=present.get("slave", ""),
-            default_work_dir="work_dir" in present,
+            cgroup_v2=has_cgroup_v2(host),
+            slave_program=_slave_program(host),
+            default_work_dir=_has_default_work_dir(host),
         )
 
     def in_effect(self, role: Role) -> str:
@@ -148,18 +159,15 @@ class Inventory:
 
     site: Site
     hosts: Mapping[str, HostVersions]
-    silent: Mapping[str, str] = field(default_factory=dict)
+    silent: Mapping[str, Unknown] = field(default_factory=dict)
 
     @classmethod
     def ask(cls, hosts: Hosts) -> Inventory:
         """Ask these hosts at once. Errors are not raised."""
-        return cls.read(hosts.site, hosts.run(question(hosts.site)))
-
-    @classmethod
-    def read(cls, site: Site, outputs: Mapping[str, Output]) -> Inventory:
-        """Parse the outputs of `question`, by the names of their hosts."""
-        answers = {name: HostVersions.read(output.stdout) for name, output in outputs.items() if output.ok}
-        return cls(site, answers, {name: output.failure() for name, output in outputs.items() if not output.ok})
+        results = hosts.examine(lambda host: HostVersions.read(hosts.site, host))
+        answers = {name: result for name, result in results.items() if isinstance(result, HostVersions)}
+        silent = {name: result for name, result in results.items() if isinstance(result, Unknown)}
+        return cls(hosts.site, answers, silent)
 
     def of(self, component: Component) -> Iterator[tuple[HostParameters, Role, HostVersions]]:
         """Yield each host that answered with each of its roles that need a component, the masters first."""

@@ -31,6 +31,11 @@ _NO_WORK_DIR = Refusal(
 )
 
 
+def unreadable(component: Component) -> Refusal:
+    """Return the refusal of a host whose rpm does not tell whether it has a component, or in which version."""
+    return Refusal(f"rpm cannot read the version of {component}", "repair rpm there: rpm --rebuilddb")
+
+
 def pending(inventory: Inventory) -> dict[Component, Hop]:
     """Return the hop from the oldest version in effect to that of the parameters, for each component that has one."""
     hops = {}
@@ -54,7 +59,7 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
     """Yield each host that keeps the cluster from going to the version `target` in one hop, with the reason."""
     for name, version in _versions(inventory, component):
         if version == UNREADABLE:
-            yield name, Refusal(f"rpm cannot read the version of {component}", "repair rpm there: rpm --rebuilddb")
+            yield name, unreadable(component)
         elif refusal := Hop(component, version, target).refusal:
             yield name, refusal
     for host, role, versions in inventory.of(component):
@@ -161,6 +166,8 @@ class UpgradeOrder:
         target = own.installed.get(self._component)
         if target is None:
             return CheckOutcome(True, "the package is not installed yet")
+        if target == UNREADABLE:
+            return _outcome(iter([(host, unreadable(self._component))]), "")
         if target != self._desired and not upgrades and self.role in own.running:
             return CheckOutcome(True, f"it keeps {target}")
         return _outcome(self._refusals(inventory, target, upgrades), f"{self._component} {target}")
@@ -195,7 +202,8 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
     if all(versions.installed.get(component) == desired for versions in selected.hosts.values()):
         return selected
     inventory = Inventory.ask(hosts)
-    if component in (hops := pending(inventory)):
+    hops = pending(inventory)
+    if component in hops or UNREADABLE in inventory.installed(component).values():
         legs = list(route(hops))
         outcome = _outcome(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
         if refusal := unsupported(component, desired):

@@ -2,35 +2,60 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 
+from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.yum import Offer
 from runbook.findings import Finding, Severity
-from runbook.remote.ssh.shell import facts, quote
 from runbook.services.common.versions import version_numbers
-from runbook.services.versions import inventory
-from runbook.services.versions.inventory import PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
-from runbook.services.versions.order import hop_refusals, lacks_cgroups, pending
+from runbook.services.versions.docker_package import storage_driver
+from runbook.services.versions.inventory import (
+    PACKAGED,
+    UNREADABLE,
+    HostVersions,
+    Inventory,
+    package_of,
+    zookeeper_jar_version,
+)
+from runbook.services.versions.order import hop_refusals, lacks_cgroups, pending, unreadable
 from runbook.services.versions.routes import Hop, is_older, lost_storage, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, is_only_read, of_image, unsupported
 from runbook.site import HostParameters, Site, zookeeper_archive
-
-_ZOOKEEPER = """\
-for j in {home}/zookeeper-[0-9]*.jar {home}/lib/zookeeper-[0-9]*.jar; do
-  [ ! -e "$j" ] || echo "zookeeper_version=${{j##*/zookeeper-}}"
-done
-"""
+from runbook.steps import yum
 
 
-def question(site: Site, host: HostParameters) -> str:
-    """Return the sh text whose output `review` reads. It changes nothing but yum's cache."""
-    text = inventory.question(site)
-    if "zookeeper" in host.roles:
-        text += _ZOOKEEPER.format(home=quote(site.zookeeper.home))
-    if "docker" in host.roles:
-        newest = inventory.newest_probe(site.docker.package, site.saved_software)
-        text += inventory.STORAGE_DRIVER if site.docker.version else newest
-    return text
+@dataclass(frozen=True)
+class VersionSurvey:
+    """What `review` needs to know of a host.
+
+    zookeeper: the version of its jar. newest_docker: what a host without Docker gets if the parameters pin none.
+    storage: as `storage_driver` returns it, if Docker is to be replaced.
+    """
+
+    versions: HostVersions
+    zookeeper: str = ""
+    newest_docker: Offer | None = None
+    storage: tuple[str, str] = ("", "")
+
+    @classmethod
+    def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> VersionSurvey:
+        """Read a host. It changes nothing but yum's cache. Raises FactUnknown, but not for rpm, yum or Docker."""
+        versions = HostVersions.read(site, facts)
+        zookeeper = zookeeper_jar_version(facts, site.zookeeper.home) if "zookeeper" in host.roles else ""
+        installed, pinned = versions.installed.get(Component.DOCKER), site.docker.version
+        if "docker" in host.roles and not installed and not pinned:
+            return cls(versions, zookeeper, _newest_docker(site, facts))
+        if "docker" in host.roles and installed and pinned not in (None, installed):
+            return cls(versions, zookeeper, storage=storage_driver(facts))
+        return cls(versions, zookeeper)
+
+
+def _newest_docker(site: Site, facts: HostFacts) -> Offer:
+    try:
+        return yum.newest(facts, site.docker.package, site.saved_software)
+    except FactUnknown as error:
+        return Offer("", error.cause)
 
 
 def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:
@@ -39,22 +64,21 @@ def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:
     return {Component.MESOS: site.mesos.version} if starts_tasks else {}
 
 
-def unknown_newest(package: str, state: str) -> Refusal:
-    """Return the refusal of a package whose newest version is not in the output of `newest_probe`."""
-    output = " ".join(facts(state).get("offered", "").split()) or "no output"
-    cause = f"could not determine the newest version of {package}: yum list: {output}"
+def unknown_newest(package: str, offer: Offer) -> Refusal:
+    """Return the refusal of a package whose offer has no version."""
+    cause = f"could not determine the newest version of {package}: yum list: {offer.message or 'no output'}"
     return Refusal(cause, "configure a yum repository that has it, or set docker.version")
 
 
 def review(
-    site: Site, host: HostParameters, output: str, versions: HostVersions, cluster: Mapping[Component, Hop]
+    site: Site, host: HostParameters, survey: VersionSurvey, cluster: Mapping[Component, Hop]
 ) -> Iterator[Finding]:
     """Yield the problems and warnings about the versions of a host.
 
-    `output` is that of `question`, and `versions` is read from it. `cluster`: the hops that are `pending` on any host.
+    `cluster`: the hops that are `pending` on any host.
     """
-    own = Inventory(site, {host.name: versions})
-    hops, refusals = pending(own), [*_refusals(site, host, output, own)]
+    own = Inventory(site, {host.name: survey.versions})
+    hops, refusals = pending(own), [*_refusals(site, host, survey, own)]
     way = f"route: {'; '.join(route(cluster))}" if hops else ""
     for component, refusal in dict.fromkeys(refusals):
         evidence = f"{refusal.cause}; {way}" if component in hops else refusal.cause
@@ -62,23 +86,21 @@ def review(
     if hops and not refusals:
         hint = "review the plan, and approve its gates"
         yield Finding(host.name, f"upgrade of {', '.join(hops)}", way, hint, Severity.WARNING)
-    yield from _unexpected_zookeeper(site, host, output)
+    yield from _unexpected_zookeeper(site, host, survey)
     for component, version in _of_images(site, host):
         if component is Component.MARIADB and (untried := unsupported(component, version)):
             yield Finding(host.name, component, f"MariaDB {version} was never tried", untried.hint, Severity.WARNING)
-    yield from _unproved(site, host, output, versions, refused={component for component, _ in refusals})
+    yield from _unproved(site, host, survey, refused={component for component, _ in refusals})
 
 
-def _unproved(
-    site: Site, host: HostParameters, output: str, versions: HostVersions, refused: set[Component]
-) -> Iterator[Finding]:
+def _unproved(site: Site, host: HostParameters, survey: VersionSurvey, refused: set[Component]) -> Iterator[Finding]:
     """Yield a warning for each version, installed or desired, that never ran under the runbook and is not refused."""
     used = _of_images(site, host)
     if "zookeeper" in host.roles:
-        used.append((Component.ZOOKEEPER, _jar(site, output) or site.zookeeper.version or ""))
+        used.append((Component.ZOOKEEPER, _jar(site, survey) or site.zookeeper.version or ""))
     for component in _packaged(host):
-        used.append((component, versions.installed.get(component, "")))
-        used.append((component, _target(site, component, output, versions)))
+        used.append((component, survey.versions.installed.get(component, "")))
+        used.append((component, _target(site, component, survey)))
     for component, version in dict.fromkeys((component, version.partition("-")[0]) for component, version in used):
         if component not in refused and is_only_read(component, version):
             evidence = f"{component} {version} was never run with the runbook: only its source was read"
@@ -90,20 +112,24 @@ def _packaged(host: HostParameters) -> list[Component]:
     return list(dict.fromkeys(PACKAGED[role] for role in host.roles if role in PACKAGED))
 
 
-def _target(site: Site, component: Component, output: str, versions: HostVersions) -> str:
+def _target(site: Site, component: Component, survey: VersionSurvey) -> str:
     """Return the version that a host has after a rollout; empty if it is unknown."""
-    package, pinned = package_of(site, component)
-    return pinned or versions.installed.get(component) or inventory.newest(package, output)
+    _, pinned = package_of(site, component)
+    newest = survey.newest_docker.version if survey.newest_docker and component is Component.DOCKER else ""
+    return pinned or survey.versions.installed.get(component) or newest
 
 
-def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> Iterator[tuple[Component, Refusal]]:
+def _refusals(
+    site: Site, host: HostParameters, survey: VersionSurvey, own: Inventory
+) -> Iterator[tuple[Component, Refusal]]:
     versions = own.hosts[host.name]
     for component in _packaged(host):
         package, _ = package_of(site, component)
         installed = versions.installed.get(component, "")
-        target = _target(site, component, output, versions)
+        target = _target(site, component, survey)
         if not target:
-            yield from [(component, unknown_newest(package, output))] if "offered" in facts(output) else []
+            if survey.newest_docker:
+                yield component, unknown_newest(package, survey.newest_docker)
             continue
         refusals = [refusal for _, refusal in hop_refusals(own, component, target)]
         if target != UNREADABLE:
@@ -111,7 +137,7 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
         if component is Component.DOCKER and installed:
             hop = Hop(component, installed, target)
             # Only the step of the package reads the settings of Docker. It refuses a driver that they must name.
-            driver, d_type = facts(output).get("driver", ""), facts(output).get("d_type", "")
+            driver, d_type = survey.storage
             refusals += filter(None, [lost_storage(hop, driver, is_set=True, d_type=d_type)])
         yield from ((component, refusal) for refusal in refusals)
     if lacks_cgroups(site, host.roles, versions):
@@ -119,7 +145,7 @@ def _refusals(site: Site, host: HostParameters, output: str, own: Inventory) -> 
     others = [pair for pair in _of_images(site, host) if pair[0] is not Component.MARIADB]
     if "zookeeper" in host.roles:
         others += [
-            (Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(site, output)) if version
+            (Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(site, survey)) if version
         ]
     for component, version in others:
         if refusal := unsupported(component, version):
@@ -138,15 +164,14 @@ def _of_images(site: Site, host: HostParameters) -> list[tuple[Component, str]]:
     return [known for key in keys if key in site.images and (known := of_image(site.images[key].tag))]
 
 
-def _jar(site: Site, output: str) -> str:
+def _jar(site: Site, survey: VersionSurvey) -> str:
     """Return the version of the installed ZooKeeper, or else of the one that chapter 1 will install."""
-    installed = re.sub(r"\.jar$", "", facts(output).get("zookeeper_version", ""))
     archive = site.artifacts.get(site.zookeeper.artifact)
-    return installed or (zookeeper_archive.version(archive.file) if archive else "")
+    return survey.zookeeper or (zookeeper_archive.version(archive.file) if archive else "")
 
 
-def _unexpected_zookeeper(site: Site, host: HostParameters, output: str) -> Iterator[Finding]:
-    expected, installed = site.zookeeper.version, _jar(site, output)
+def _unexpected_zookeeper(site: Site, host: HostParameters, survey: VersionSurvey) -> Iterator[Finding]:
+    expected, installed = site.zookeeper.version, _jar(site, survey)
     if "zookeeper" not in host.roles or not expected or not version_numbers(expected):
         return
     if not installed or is_older(installed, expected) or is_older(expected, installed):
@@ -157,10 +182,17 @@ def _unexpected_zookeeper(site: Site, host: HostParameters, output: str) -> Iter
 def installed_findings(cluster: Inventory) -> Iterator[Finding]:
     """Yield the problems of what is installed on a running cluster, and the daemons that await their restart."""
     site = cluster.site
+    for name, reason in cluster.silent.items():
+        if not reason.unreachable:  # such a host has a finding of its own
+            yield Finding(name, "its versions are unknown", str(reason), "repair that on the host")
     for host in (host for host in site.hosts if host.name in cluster.hosts):
         versions = cluster.hosts[host.name]
         for component in _packaged(host):
-            if (version := versions.installed.get(component)) and (refusal := _unfit(site, host, component, version)):
+            version = versions.installed.get(component)
+            if version == UNREADABLE:
+                failure = unreadable(component)
+                yield Finding(host.name, f"the version of {component} is unknown", failure.cause, failure.hint)
+            elif version and (refusal := _unfit(site, host, component, version)):
                 yield Finding(host.name, f"the version of {component} is unfit", refusal.cause, refusal.hint)
         if roles := [role for role in host.roles if role in versions.outdated]:
             evidence = f"{', '.join(roles)} started before its package or library was replaced"

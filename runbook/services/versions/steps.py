@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.facts.packages import installed_version
 from runbook.remote.checks import Precondition
-from runbook.remote.engine.step import Change
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.engine.step import Change, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.steps import package_mark
-from runbook.services.versions.inventory import CGROUP
+from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
 from runbook.services.versions.table import CGROUP_V2, Component, VersionRange, conflict
@@ -72,18 +73,15 @@ class MesosPackage(Package):
     def touches(self) -> frozenset[str]:
         return super().touches | {package_mark(self.name)}
 
-    def probe(self) -> str:
-        return super().probe() + CGROUP
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None:
             return None
-        present = facts(state)
-        hop = Hop(Component.MESOS, present["installed"], self.version or "")
+        host = host_of(state)
+        hop = Hop(Component.MESOS, installed_version(host, self.name), self.version or "")
         require_hop(hop.component, hop.current, hop.desired)
         if hop.current:
             return gated(change, hop, "masters, then slaves, then Marathon restart with it, one at a time")
-        refuse(CGROUP_V2 if self.needs_cgroup_v1 and present.get("cgroup") == "2" else None)
+        refuse(CGROUP_V2 if self.needs_cgroup_v1 and has_cgroup_v2(host) else None)
         return change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
@@ -108,7 +106,7 @@ class MarathonPackage(Rpm):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None:
             return None
-        hop = Hop(Component.MARATHON, facts(state)["installed"], self.version)
+        hop = Hop(Component.MARATHON, installed_version(host_of(state), self.package), self.version)
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.mesos.version}))
         return gated(change, hop, "the instances restart one at a time, the leader last") if hop.current else change
