@@ -9,6 +9,7 @@ docker/engine-api 0.3 (1.11); cli/command/container/opts.go and daemon/logger of
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import re
 import shlex
@@ -35,7 +36,7 @@ class DockerDefaults:
 
     log_driver: str = "json-file"
     runtime: str = "runc"
-    settings: str = ""
+    settings: str = dataclasses.field(default="", repr=False)
     proxies: bool = False
 
 

@@ -13,7 +13,6 @@ Sources: the Engine API's 'Inspect a container'; `docker update --restart` (1.11
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence
@@ -22,14 +21,28 @@ from fnmatch import fnmatchcase
 from typing import Any, ClassVar
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.containers import ContainerDetails, InspectedContainer
+from runbook.facts.docker import DockerInfo
+from runbook.facts.fact import AnyFact
+from runbook.facts.images import InspectedImage
+from runbook.facts.listeners import Listener
 from runbook.remote.diff import ABSENT, before_after, compare_values
-from runbook.remote.engine.step import Change, Step
-from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, LISTENERS, listeners, values
-from runbook.remote.ssh.shell import decoded, facts, quote
+from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret, mask, mask_data
-from runbook.steps.container_drift import NOT_SHOWN, DockerDefaults, Pair, unrequested, variables
+from runbook.steps.container_drift import NOT_SHOWN, Pair, unrequested, variables
+from runbook.steps.container_host import (
+    docker_defaults,
+    image_config,
+    named_container,
+    port_holders,
+    published_ports,
+    running_details,
+    starting_units,
+)
 from runbook.steps.container_options import can_pass, create_options, mounts
-from runbook.steps.images import ASK_DOCKER, NO_DOCKER, once_docker_answers, repository
+from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
 from runbook.steps.services import steady
 
 TASK_PREFIX = "mesos-"
@@ -42,19 +55,6 @@ _ANOTHER_SECRET = "(another secret)"
 
 # containers that publish ports
 
-_PUBLISHED = (
-    INSPECT_EACH
-    + """\
-ids=$(timeout 30 docker ps -q --no-trunc 2>/dev/null) || ids=''
-template='published={{.Id}} {{.Name}} {{.Config.Image}}{{range $inside, $bound := .HostConfig.PortBindings}}\
-{{range $bound}} {{.HostPort}}/{{$inside}}{{end}}{{end}}{{range $inside, $bound := .NetworkSettings.Ports}}\
-{{range $bound}} {{.HostPort}}/{{$inside}}{{end}}{{end}} '
-published=$(inspect_each "$template" $ids)
-"""
-)
-PUBLISHED = _PUBLISHED + "printf '%s\\n' \"$published\"\n"
-"""Prints a line `published=ID /NAME IMAGE PORT/INSIDE…` for each running container; see `Published`."""
-
 
 @dataclass(frozen=True)
 class Published:
@@ -64,6 +64,12 @@ class Published:
     name: str
     image: str
     ports: frozenset[int]
+
+    @classmethod
+    def of(cls, container: ContainerDetails) -> Published:
+        """Describe a running container."""
+        inspected = container.inspected
+        return cls(container.id, container.name, inspected["Config"]["Image"], published_ports(inspected))
 
     def __str__(self) -> str:
         return f"the container {self.name} ({self.image})"
@@ -81,15 +87,9 @@ class Published:
         return repository(self.image) == repository(tag) or bool(own_id and own_id == image_id)
 
 
-def published(output: str) -> tuple[Published, ...]:
-    """Return the containers that PUBLISHED printed."""
-    published = []
-    for line in values(output, "published"):
-        container, name, image, *bound = line.split()
-        bindings = (binding.split("/") for binding in bound)
-        ports = frozenset(int(port) for port, _, protocol in bindings if port and protocol == "tcp")
-        published.append(Published(container, name.removeprefix("/"), image, ports))
-    return tuple(published)
+def published(host: HostFacts) -> tuple[Published, ...]:
+    """Return the running containers of a host; none without Docker. Raises FactUnknown."""
+    return tuple(map(Published.of, running_details(host)))
 
 
 def way_out(holder: Published) -> str:
@@ -155,41 +155,25 @@ class Container(Step):
     def label(self) -> str:
         return f"container {self.name}"
 
-    def probe(self) -> str:
-        return (
-            ASK_DOCKER
-            + _PUBLISHED
-            + _PROBE.format(
-                image=quote(self.image),
-                name=quote(self.name),
-                ports=" ".join(map(str, self.ports)),
-                listened="|".join(map(str, self.ports)) or "none",
-                listeners=LISTENERS,
-                info=DOCKER_INFO,
-                more=self._probe_more(),
-            )
-        )
-
-    def _probe_more(self) -> str:
-        """Return the sh text that a subclass adds to the probe. It runs only if Docker answers."""
-        return ""
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (DockerInfo(), InspectedContainer(self.name), InspectedImage(self.image))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = facts(state)
-        if later := once_docker_answers("create and start", present, _added(self._desired({}))):
+        host = host_of(state)
+        if later := once_docker_answers("create and start", host, _added(self._desired({}))):
             return later
-        image_id, image = _image(present.get("image", ""))
-        when = "" if image_id else f", once there is an image {self.image}"
-        desired = self._desired(image) | {"image": f"{self.image} {image_id}".rstrip()}
-        own = self._inspected(present.get("container", ""))
-        holder = self._holder(state, own, image_id)
+        desired, when = self._desired({}), f", once there is an image {self.image}"
+        if image := host.value(InspectedImage(self.image)):
+            desired, when = self._desired(image.config) | {"image": f"{self.image} {image.id}"}, ""
+        own, holder = self._own(host), self._holder(host)
         inspected = holder or own
         if inspected is None:
             return Change(f"create and start{when}", _added(desired), actions=("create",))
         name = _name(inspected)
         differences = {} if holder is None else {"name": (name, self.name)}
-        differences |= self._differences(inspected, desired, state)
-        kept = self._kept(inspected, differences, state)
+        differences |= self._differences(inspected, desired, host)
+        kept = self._kept(inspected, differences, host)
         foreign = {key: differences.pop(key) for key in kept if key in differences}
         # A container of this name that never ran is removed, so that the holder of the port can take the name.
         taking = () if holder is None else ("rename",) if own is None else ("clear", "rename")
@@ -202,7 +186,7 @@ class Container(Step):
                 actions=(*taking, "replace"),
                 gate=self.gate,
                 consequence=self._consequence(inspected, kept),
-                content=self._successor(inspected, kept, state).encode(),
+                content=self._successor(inspected, kept, host).encode(),
             )
         return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign)
 
@@ -210,24 +194,24 @@ class Container(Step):
         # Not the diff: a plan cannot know the id and the defaults of an image that is loaded later.
         return [f"{name}: {value}" for name, value in self._desired({}).items()]
 
-    def _existing(self, state: str) -> Mapping[str, Any] | None:
+    def _existing(self, host: HostFacts) -> Mapping[str, Any] | None:
         """Return the container that `plan` compares, if there is one."""
-        present = facts(state)
-        own = self._inspected(present.get("container", ""))
-        return self._holder(state, own, _image(present.get("image", ""))[0]) or own
+        return self._holder(host) or self._own(host)
 
-    def _differences(self, inspected: Mapping[str, Any], desired: Mapping[str, str], state: str) -> dict[str, Pair]:
+    def _differences(
+        self, inspected: Mapping[str, Any], desired: Mapping[str, str], host: HostFacts
+    ) -> dict[str, Pair]:
         """Return the current and the desired value of each setting that differs, with secrets masked."""
         differences = compare_values(self._current(inspected, desired), desired) | unrequested(
             inspected,
-            _image_of(inspected, state),
+            image_config(host, inspected, self.image),
             environment=frozenset(self.environment),
             shown=self.SHOWN,
-            defaults=_defaults(state),
+            defaults=docker_defaults(host, inspected),
         )
         return {key: (_masked(key, current), wanted) for key, (current, wanted) in differences.items()}
 
-    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], state: str) -> list[str]:
+    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts) -> list[str]:
         """Return the settings that stay as they are, also in a new container."""
         return []
 
@@ -235,7 +219,7 @@ class Container(Step):
         """Return the report on a container that differs only in settings that are kept."""
         return None
 
-    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], state: str) -> str:
+    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
         """Return the sh function `create` for a replacement. Raises StepFailed if it cannot keep a setting."""
         options = {setting: create_options(inspected, setting) for setting in kept}
         if lost := [setting for setting, words in options.items() if words is None]:
@@ -247,7 +231,7 @@ class Container(Step):
         inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
         step = replace(
             self,
-            ports={host: inside for host, inside in self.ports.items() if f"port {host}" not in kept},
+            ports={port: inside for port, inside in self.ports.items() if f"port {port}" not in kept},
             command=tuple(inspected["Config"].get("Cmd") or ()) if "command" in kept else self.command,
         )
         return step._create([word for words in options.values() for word in words or ()], inherited)
@@ -267,54 +251,45 @@ class Container(Step):
         summary = ", ".join(words.get(action, action) for action in actions if action != "clear")
         return Change(summary, before_after(differences), observed=inspected["Id"], actions=tuple(actions))
 
-    def _inspected(self, text: str) -> Mapping[str, Any] | None:
-        """Return the container that the probe printed, or None if it does not have exactly this name.
+    def _own(self, host: HostFacts) -> Mapping[str, Any] | None:
+        container = named_container(host, self.name)
+        return container.inspected if container else None
 
-        `docker inspect` also accepts the beginning of an id as a name.
-        """
-        inspected: Mapping[str, Any] = json.loads(text) if text else {}
-        return inspected if inspected.get("Name") == f"/{self.name}" else None
+    def _image_id(self, host: HostFacts) -> str:
+        """Return the id of the desired image; empty if the host does not have it yet."""
+        image = host.value(InspectedImage(self.image))
+        return image.id if image else ""
 
     @property
     def _at(self) -> str:
         return f"port {', '.join(map(str, self.ports))}"
 
-    def _holder(self, state: str, own: Mapping[str, Any] | None, image_id: str) -> Mapping[str, Any] | None:
+    def _holder(self, host: HostFacts) -> Mapping[str, Any] | None:
         """Return the container of the same image that holds a desired port under another name, if there is one.
 
         Raises StepFailed if anything else holds the port.
         """
-        holders = {inspected["Id"]: inspected for inspected in map(json.loads, values(state, "holder"))}
-        others = [inspected for inspected in holders.values() if _name(inspected) != self.name]
+        containers, processes = port_holders(host, self.name, self.ports)
+        others = [container for container in containers if container.name != self.name]
         if not others:
-            self._refuse_processes(state)
+            _refuse_processes(processes)
             return None
         if len(others) > 1:
-            names = ", ".join(map(_name, others))
+            names = ", ".join(other.name for other in others)
             raise StepFailed(f"the containers {names} hold {self._at}", "stop those that are not needed")
         (other,) = others
-        holder = Published(other["Id"], _name(other), other["Config"]["Image"], frozenset(self.ports))
-        if holder.is_task or not holder.same_image(self.image, image_id, other["Image"]):
+        holder = Published.of(other)
+        if holder.is_task or not holder.same_image(self.image, self._image_id(host), other.image_id):
             reason = "a task of Mesos" if holder.is_task else f"which does not run the image {self.image}"
             raise StepFailed(f"{self._at} is held by {holder}, {reason}", way_out(holder))
+        own = self._own(host)
         if own is not None and (own["State"].get("Status") != "created" or own["State"].get("Running")):
             raise StepFailed(
                 f"{self._at} is in use by {holder}, and the container {self.name} exists as well",
                 f"keep one of them: remove {self.name} (docker rm {self.name}) and run again to take over the other, "
                 f"or stop the other (docker stop {holder.name})",
             )
-        found_holder: Mapping[str, Any] = other
-        return found_holder
-
-    def _refuse_processes(self, state: str) -> None:
-        """Raise StepFailed if a process that belongs to no container listens on a desired port."""
-        if held := [listener for listener in listeners(state) or () if listener.port in self.ports]:
-            holders = "; ".join(f"port {listener.port} is held by {listener}" for listener in held)
-            raise StepFailed(
-                f"{holders}, which belongs to no running container",
-                "stop the process if it is unused, or choose another port in the parameters; for a docker-proxy "
-                "without a container, drain the host and restart Docker, which ends its containers",
-            )
+        return other.inspected
 
     def _desired(self, image: Mapping[str, Any]) -> dict[str, str]:
         """Return the desired values by name, such as `port 80`; `image` is the `Config` of the image."""
@@ -439,29 +414,28 @@ class ServiceContainer(Container):
     managed: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
     implied: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
 
-    def _probe_more(self) -> str:
-        starts = f"docker +(start( +-[-a-z]+)* +|(run|create) .*--name[ =]+){self.name}( |;|$)"
-        return f"starts={quote(starts)}{_STARTERS}"
+    def foreign(self, inspected: Mapping[str, Any], host: HostFacts) -> list[str]:
+        """Return the names with which `allowed` accepts a container. Raises FactUnknown."""
+        differences = self._differences(inspected, self._desired(image_config(host, inspected, self.image) or {}), host)
+        return sorted({_kind(key) for key in self._kept(inspected, differences, host) if key not in self.implied})
 
-    def foreign(self, inspected: Mapping[str, Any], state: str) -> list[str]:
-        """Return the names with which `allowed` accepts a container. `state` has its image, as the probe prints it."""
-        differences = self._differences(inspected, self._desired(_image_of(inspected, state) or {}), state)
-        return sorted({_kind(key) for key in self._kept(inspected, differences, state) if key not in self.implied})
-
-    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], state: str) -> list[str]:
+    def _kept(self, inspected: Mapping[str, Any], differences: Mapping[str, Pair], host: HostFacts) -> list[str]:
         requested = {"name", "command", *self._desired({}), *self.managed}
         kept = {key for key in differences if key not in requested and not key.startswith("port ")}
-        image = _image_of(inspected, state)
+        image = image_config(host, inspected, self.image)
         if not self.command and image is not None and inspected["Config"].get("Cmd") != image.get("Cmd"):
             kept.add("command")
-        if values(state, "starter"):
+        if "restart" in differences and starting_units(host, self.name):
             kept.add("restart")
-        host = inspected["HostConfig"]
-        current, desired = _ports(host), {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()}
+        options = inspected["HostConfig"]
+        current, desired = (
+            _ports(options),
+            {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()},
+        )
         is_published = all(current.get(key, "").startswith(inside) for key, inside in desired.items())
         for key in (key for key in differences if key.startswith("port ")):
             moves = key in desired or current[key].startswith(tuple(desired.values()))
-            if is_published or not moves or host.get("NetworkMode") == "host":
+            if is_published or not moves or options.get("NetworkMode") == "host":
                 kept.add(key)
         return sorted(kept | self.implied)
 
@@ -477,15 +451,15 @@ class ServiceContainer(Container):
         summary = f"foreign settings are kept; accept them with allowed_settings: [{names}], or remove the container"
         return Change(summary, before_after(foreign), kept=True)
 
-    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], state: str) -> str:
+    def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
         name = _name(inspected)
-        if starters := values(state, "starter"):
+        if starters := starting_units(host, self.name):
             raise StepFailed(f"{name} must be recreated, but {starters[0]} starts it", "edit that unit, or disable it")
-        if _image_of(inspected, state) is None:
+        if image_config(host, inspected, self.image) is None:
             message = f"could not determine the settings of {name}: its image {inspected['Image']} cannot be inspected"
             hint = f"load that image; or, to give up its settings and all files inside it: docker rm -f {name}"
             raise StepFailed(message, hint)
-        return super()._successor(inspected, kept, state)
+        return super()._successor(inspected, kept, host)
 
 
 def _kind(setting: str) -> str:
@@ -493,82 +467,20 @@ def _kind(setting: str) -> str:
     return setting.removeprefix("env ").partition(" ")[0]
 
 
-# The command may be in the unit or in the script that it runs, on continued lines, and with the unit's name (%n, %p).
-_STARTERS = r"""
-for unit in $(grep -ls docker /etc/systemd/system/*.wants/*.service); do
-  script=$(sed -nE 's,^ExecStart=-?((/usr)?/bin/(ba)?sh +)?(/[^ ]*).*,\4,p' "$unit" | tail -n 1); base=${unit##*/}
-  [ -f "$script" ] && [ "$(head -c 2 "$script")" = '#!' ] || script=/dev/null
-  sed -e :a -e '/\\$/ { N; s/\\\n/ /; ba; }' -e '/^[[:blank:]]*[#;]/d' -e "s/[\"']//g; s/\t/ /g" \
-    -e "s/%n/$base/g; s/%[pN]/${base%.*}/g" "$unit" "$script" | grep -qE "$starts" && echo "starter=$unit"
-done 2>/dev/null || :
-"""
-
-# The probe looks for other holders of the ports only if the container does not publish all of them. A process in a
-# container that shares the host's network is identified by its cgroup.
-_PROBE = """\
-config() {{ docker inspect --type image -f '{{{{.Id}}}} {{{{json .Config}}}}' "$1" 2>/dev/null; }}
-whole() {{
-  shown=$(docker inspect --type container -f '{{{{.Image}}}} {{{{json .}}}}' "$2" 2>/dev/null) || return 0
-  printf '%s=%s\\n' "$1" "${{shown#* }}"
-  case $image in ("${{shown%% *}} "*) ;; (*) printf 'own=%s\\n' "$(config "${{shown%% *}}")";; esac
-}}
-image=$(config {image}) || image=''
-printf 'image=%s\\n' "$image"
-{info} | sed -n 's/^ *Logging Driver: /log_driver=/p; s/^ *Default Runtime: /runtime=/p'
-pid=$(cat /var/run/docker.pid 2>/dev/null) || pid=none
-text=$({{ cat /etc/docker/daemon.json; tr '\\0' ' ' < "/proc/$pid/cmdline"; }} 2>/dev/null | base64 | tr -d '\\n')
-printf 'daemon=%s\\n' "$text"
-grep -q '"proxies"' "${{DOCKER_CONFIG:-${{HOME:-/root}}/.docker}}/config.json" 2>/dev/null && echo proxies=yes
-whole container {name}
-{more}
-name={name} missing='' known=''
-for port in {ports}; do
-  printf '%s\\n' "$published" | grep -q "^published=[^ ]* /$name .* $port/[0-9]*/tcp " || missing=yes
-done
-[ -n "$missing" ] || exit 0
-for port in {ports}; do
-  for id in $(printf '%s\\n' "$published" | sed -n "s|^published=\\([^ ]*\\) .* $port/[0-9]*/tcp .*|\\1|p"); do
-    whole holder "$id"; known="$known $port "
-  done
-done
-{{
-{listeners}
-}} | grep -E '^listen=({listened}) ' | while read -r line; do
-  port=${{line#listen=}}; port=${{port%% *}}
-  case $known in (*" $port "*) continue;; esac
-  pid=${{line#* }}; pid=${{pid%% *}}
-  id=$(sed -n 's|.*docker[-/]\\([0-9a-f]\\{{64\\}}\\).*|\\1|p' "/proc/$pid/cgroup" 2>/dev/null | head -n 1)
-  of=$(whole holder "${{id:-none}}")
-  printf '%s\\n' "${{of:-$line}}"
-done
-:
-"""
+def _refuse_processes(held: Sequence[Listener]) -> None:
+    """Raise StepFailed if processes that belong to no container listen on desired ports."""
+    if held:
+        holders = "; ".join(f"port {listener.port} is held by {listener}" for listener in held)
+        raise StepFailed(
+            f"{holders}, which belongs to no running container",
+            "stop the process if it is unused, or choose another port in the parameters; for a docker-proxy "
+            "without a container, drain the host and restart Docker, which ends its containers",
+        )
 
 
 def _name(inspected: Mapping[str, Any]) -> str:
     name: str = inspected["Name"]
     return name.removeprefix("/")
-
-
-def _image(line: str) -> tuple[str, Mapping[str, Any]]:
-    """Return the id and the `Config` of an image from a line that the probe printed."""
-    image_id, _, config = line.partition(" ")
-    return image_id, (json.loads(config) if config else None) or {}
-
-
-def _image_of(inspected: Mapping[str, Any], state: str) -> Mapping[str, Any] | None:
-    """Return the `Config` of a container's own image, if the probe printed it."""
-    return dict(map(_image, (*values(state, "image"), *values(state, "own")))).get(inspected["Image"])
-
-
-def _defaults(state: str) -> DockerDefaults:
-    present = facts(state)
-    return DockerDefaults(
-        present.get("log_driver", "json-file"),
-        present.get("runtime", "runc"),
-        decoded(present.get("daemon", "")),
-        "proxies" in present,
-    )
 
 
 START_TRIES = 50

@@ -9,3 +9,9 @@ def watched(paths):
 
 def started_at(state):
     raise NotImplementedError
+
+
+CONFIGS = ""
+
+
+PUBLISHED = ""

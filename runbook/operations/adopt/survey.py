@@ -25,7 +25,6 @@ from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE
-from runbook.services.registry.location import CONFIGS
 from runbook.services.registry.steps import FILES
 from runbook.services.versions.docker_package import docker_probe
 from runbook.services.zookeeper.config import PROCESS, SETTING, ServerLine
@@ -33,6 +32,7 @@ from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.services.zookeeper.steps import RunningMember
 from runbook.site import HostParameters, Role, Site
 from runbook.steps.images import ASK_DOCKER
+from runbook.steps.move_me import CONFIGS
 
 PACKAGES = ("mesos", "marathon")
 """The packages whose versions are read, besides that of Docker."""

@@ -10,8 +10,10 @@ import pandas as pd
 
 from runbook.errors import StepFailed
 from runbook.events import emit, emit_progress
+from runbook.facts.containers import InspectedContainer
+from runbook.facts.fact import AnyFact
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps import App, image_of
@@ -22,8 +24,8 @@ from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.inventory import RegistryInventory
 from runbook.services.registry.names import ImageName
 from runbook.site import Site
-from runbook.steps import Command
 from runbook.steps.api import ApiStep
+from runbook.steps.container_host import named_container
 from runbook.wording import plural
 
 RETIRE = "retire-registry"
@@ -201,23 +203,42 @@ class AppImage(NamedAppStep[App]):
 
 
 @dataclass(frozen=True)
-class _Retirement(Command):
-    """A command that runs only while the claims in `requires` hold."""
+class _Retirement(Step):
+    """A container that is stopped and has no restart policy. It is changed only while the claims in `requires` hold."""
 
+    name: str
     requires: Sequence[Precondition] = ()
+
+    @property
+    def label(self) -> str:
+        return f"stop container {self.name}"
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({f"container:{self.name}"})
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (InspectedContainer(self.name),)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        container = named_container(host_of(state), self.name)
+        if container is None:
+            return None
+        policy = container.inspected["HostConfig"]["RestartPolicy"].get("Name") or "no"
+        if not container.is_running and policy == "no":
+            return None
+        current = "running" if container.is_running else "stopped"
+        consequence = "clients that still use its address fail; its data is kept"
+        return Change("run", f"-{current}, restart {policy}\n+{self.label}\n", gate=RETIRE, consequence=consequence)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.requires
 
+    def script(self, change: Change) -> str:
+        return f"docker update --restart=no {quote(self.name)} && docker stop {quote(self.name)}"
+
 
 def retired_container(name: str, requires: Sequence[Precondition] = ()) -> Step:
     """Return the step that stops a container for good, if `requires` holds. It and its directories are kept."""
-    state = "docker inspect --type container -f '{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}'"
-    return _Retirement(
-        f"stop container {name}",
-        f"docker version >/dev/null && ! {state} {quote(name)} 2>/dev/null | grep -vx 'false no'",
-        f"docker update --restart=no {quote(name)} && docker stop {quote(name)}",
-        gate=RETIRE,
-        consequence="clients that still use its address fail; its data is kept",
-        requires=requires,
-    )
+    return _Retirement(name, requires)

@@ -20,7 +20,7 @@ from runbook.services.zookeeper.process import JAVA
 from runbook.services.zookeeper.report import ENVIRONMENT
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps import daemons
-from runbook.steps.containers import PUBLISHED
+from runbook.steps.move_me import PUBLISHED
 from runbook.steps.saved import presence_probe
 
 CONNECT_TIMEOUT = 2.0

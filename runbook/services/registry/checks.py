@@ -18,6 +18,8 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook.errors import NotFound, ServiceError
+from runbook.facts import HostFacts
+from runbook.facts.images import InspectedImage
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
@@ -25,7 +27,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.routes import route_note
-from runbook.remote.ssh.shell import decoded, facts, heredoc, quote
+from runbook.remote.ssh.shell import decoded, heredoc, quote
 from runbook.secrets import mask
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
@@ -319,15 +321,15 @@ def name_conflict(here: Hosts, tag: str, name: str, repository: str, version: st
 
     The push is refused if the name already refers to another image, on the host or in the registry
     (`repository`:`version`). The id of an image in Docker is the digest of its configuration, or of its manifest if
-    Docker uses containerd's image store.
+    Docker uses containerd's image store. Raises StepFailed if Docker cannot be asked.
     """
-    script = "".join(
-        f"echo \"{key}=$(docker inspect --type image -f '{{{{.Id}}}}' {quote(image)} 2>/dev/null)\"\n"
-        for key, image in (("image", tag), ("name", name))
-    )
-    ((host, output),) = here.run(script).items()
-    present = facts(output.stdout)
-    image, current = present.get("image", ""), present.get("name", "")
+
+    def image_ids(host: HostFacts) -> list[str]:
+        asked = [InspectedImage(tag), InspectedImage(name)]
+        host.load(asked)
+        return [image.id if (image := host.value(fact)) else "" for fact in asked]
+
+    ((host, (image, current)),) = here.examine_checked(image_ids).items()
     if image and current and image != current:
         return f"{host}: {name} and {tag} are different images"
     with Registry.of(here.site) as registry:

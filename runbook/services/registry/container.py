@@ -5,22 +5,29 @@ Used for the registry and for the registry web UI. Source: 'Inspect a container'
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from runbook.concurrency import run_concurrently
+from runbook.errors import RunbookError
+from runbook.facts import FactUnknown, Found, HostFacts, Unknown
+from runbook.facts.containers import ContainerLog, InspectedContainer, RunningContainers
+from runbook.facts.listeners import Listener, listeners
 from runbook.findings import Finding
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import LISTENERS, Listener, listeners, values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.known_failures import KnownFailure, find_failures
 from runbook.services.docker.known_failures import OF_IMAGES, OF_STARTS
 from runbook.site import HostParameters
 from runbook.steps.container_drift import variables
-from runbook.steps.containers import PUBLISHED, Published, published, way_out
-from runbook.steps.images import ASK_DOCKER
+from runbook.steps.container_host import named_container
+from runbook.steps.containers import Published, published, way_out
+
+LOG_LINES = 40
+"""The least number of log lines that are read. So one reading serves sections that show different numbers."""
+_LINE_LENGTH = 400
+_ALL_PORTS = range(65536)
 
 
 @dataclass(frozen=True)
@@ -30,6 +37,7 @@ class ContainerReport:
     If the container could not be inspected, `problem` is the reason and `hint` what to do; `hint` is None if Docker
     answers but has no such container. `others` are the other running containers on the host, and `listeners` the
     processes on the host that listen at a port; both are needed, and read, only if the container is not running.
+    `unknown_holders` is the reason if they could not be read.
     """
 
     host: HostParameters
@@ -40,24 +48,33 @@ class ContainerReport:
     hint: str | None = None
     others: tuple[Published, ...] = ()
     listeners: tuple[Listener, ...] = ()
+    unknown_holders: str = ""
 
     @classmethod
-    def read(cls, host: HostParameters, name: str, output: Output) -> ContainerReport:
-        """Parse the output of `inspect_script`."""
-        if output.error is not None:
-            hint = output.error.hint or "make sure that the host can be reached"
-            return cls(host, name, output.error.message, hint=hint)
-        present = facts(output.stdout)
-        if not output.ok or "silent" in present:
-            reason = present.get("silent") or mask(output.stderr.strip())
-            return cls(host, name, f"Docker does not answer: {reason}", hint="run chapter 5")
-        others = tuple(container for container in published(output.stdout) if container.name != name)
-        processes = listeners(output.stdout) or ()
-        inspected = json.loads(present["container"] or "{}")
-        if inspected.get("Name") != f"/{name}":
-            return cls(host, name, f"there is no container {name}", others=others, listeners=processes)
-        log = tuple(mask(line) for line in values(output.stdout, "log"))
-        return cls(host, name, "", inspected, log, others=others, listeners=processes)
+    def read(cls, host: HostParameters, name: str, reading: HostFacts, lines: int = LOG_LINES) -> ContainerReport:
+        """Read the container, and the last `lines` lines of its log. Raises nothing."""
+        log = ContainerLog(name, lines)
+        reading.load([InspectedContainer(name), log])
+        try:
+            container = named_container(reading, name)
+            if container is None and reading.value(RunningContainers()) is None:
+                return cls(host, name, "Docker does not answer: it is not installed", hint="run chapter 5")
+        except FactUnknown as error:
+            return cls(host, name, f"Docker does not answer: {error.cause}", hint="run chapter 5")
+        except RunbookError as error:
+            return cls(host, name, error.message, hint=error.hint or "make sure that the host can be reached")
+        if container is None:
+            return cls(host, name, f"there is no container {name}")._with_holders(reading)
+        report = cls(host, name, "", container.inspected, _log(reading, log))
+        return report if report.running else report._with_holders(reading)
+
+    def _with_holders(self, reading: HostFacts) -> ContainerReport:
+        report = self
+        try:
+            report = replace(report, others=tuple(other for other in published(reading) if other.name != self.name))
+            return replace(report, listeners=listeners(reading, _ALL_PORTS))
+        except RunbookError as error:
+            return replace(report, unknown_holders=error.message)
 
     @property
     def missing(self) -> bool:
@@ -112,6 +129,8 @@ class ContainerReport:
         """
 
         def finding(cause: str, evidence: str, hint: str) -> Finding:
+            if self.unknown_holders:
+                evidence += f"\nit is unknown whether a process holds port {port}: {self.unknown_holders}"
             return Finding(self.host.name, f"{service}: {cause}", evidence, hint)
 
         if not self.running:
@@ -146,20 +165,13 @@ class ContainerReport:
         return None
 
 
-LOG_LINES = 40
-"""The least number of log lines that are read. So one reading serves sections that show different numbers."""
-
-_INSPECT = """\
-inspected=$(docker inspect --type container -f '{{{{json .}}}}' {name} 2>/dev/null)
-printf 'container=%s\\n' "$inspected"
-docker logs --tail {lines} {name} 2>&1 | tr '\\r' ' ' | cut -c 1-400 | sed 's/^/log=/'
-case $inspected in (*'"Running":true,"Paused":false,"Restarting":false'*) exit 0;; esac
-"""
-
-
-def inspect_script(name: str, lines: int = LOG_LINES) -> str:
-    """Return the sh text whose output `ContainerReport.read` parses, with the last `lines` lines of the log."""
-    return ASK_DOCKER + _INSPECT.format(name=quote(name), lines=lines) + LISTENERS + PUBLISHED + ":\n"
+def _log(reading: HostFacts, fact: ContainerLog) -> tuple[str, ...]:
+    """Return the masked lines of a log, or one line with the reason why they are unknown."""
+    answer = reading[fact]
+    if isinstance(answer, Unknown):
+        return (f"(the log is unknown: {answer})",)
+    lines = answer.value.lines if isinstance(answer, Found) else ()
+    return tuple(mask(line.replace("\r", " "))[:_LINE_LENGTH] for line in lines)
 
 
 def inspect(hosts: Hosts, name: str, lines: int = 20) -> tuple[ContainerReport, ...]:
@@ -167,6 +179,9 @@ def inspect(hosts: Hosts, name: str, lines: int = 20) -> tuple[ContainerReport, 
 
     Errors are not raised: they are part of the report.
     """
-    outputs = hosts.run(inspect_script(name, max(lines, LOG_LINES)))
-    reports = (ContainerReport.read(host, name, outputs[host.name]) for host in hosts)
+
+    def read(host: HostParameters) -> ContainerReport:
+        return ContainerReport.read(host, name, hosts.reading(host.name), max(lines, LOG_LINES))
+
+    reports = run_concurrently(read, list(hosts))
     return tuple(replace(report, log=report.log[-lines:] if lines else ()) for report in reports)

@@ -27,7 +27,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import emit
 from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Change, Step, state_on
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
@@ -39,7 +39,7 @@ from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.errors import MAKE_WRITABLE
-from runbook.services.registry.location import CONFIG_OF, RegistrySettings
+from runbook.services.registry.location import CONFIG, RegistrySettings
 from runbook.services.registry.manifests import Descriptor
 from runbook.services.registry.names import image_reference
 from runbook.services.registry.needed import NeededContent
@@ -242,9 +242,24 @@ def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> 
     )
 
 
+# The rules of `location.config_path`. `RunGarbageCollector` has only a name, and its probe runs before facts are known.
+_CONFIG_PATH = rf"""
+config_path() {{
+  _path=$(docker inspect --type container -f '{{{{range .Config.Env}}}}{{{{println .}}}}{{{{end}}}}
+{{{{range .Args}}}}{{{{println .}}}}{{{{end}}}}' "$1" 2>/dev/null | awk '
+    /^REGISTRY_CONFIGURATION_PATH=/ {{ sub(/^[^=]*=/, ""); path = $0 }}
+    !/^[A-Za-z0-9_.]+=/ {{
+      for (i = 1; i <= NF; i++) {{ if (last == "serve" || $i ~ /[.]ya?ml$/) path = $i; last = $i }}
+    }}
+    END {{ print path }}')
+  echo "${{_path:-{CONFIG}}}"
+}}
+"""
+
+
 def _find_config(name: str) -> str:
     """Return the sh text that sets `config` to the configuration file of the registry in a container."""
-    return f"{CONFIG_OF}config=$(config_path {quote(name)})\n"
+    return f"{_CONFIG_PATH}config=$(config_path {quote(name)})\n"
 
 
 # Registry 2.3 has no subcommands: it takes the first word for the path of its configuration, and its help lists none of
@@ -399,11 +414,10 @@ def require_desired_container(registry_host: Hosts) -> list[str]:
     """
     step = replace(container(registry_host.site), allowed=())
     foreign: list[str] = []
-    for host, output in registry_host.run(step.probe()).items():
-        if output.error is not None:
-            raise output.error
-        container(registry_host.site, read_only=True).plan(output.stdout)  # refuses what a replacement would lose
-        if (change := step.plan(output.stdout)) and not change.kept:
+    for member in registry_host:
+        host, state = member.name, state_on(registry_host.reading(member.name), step)
+        container(registry_host.site, read_only=True).plan(state)  # refuses what a replacement would lose
+        if (change := step.plan(state)) and not change.kept:
             raise StepFailed(
                 f"{host}: {step.label} differs from the parameters:\n{change.diff.rstrip()}",
                 "run section 7.3 first: it shows the consequences and asks for approval",

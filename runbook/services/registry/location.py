@@ -9,24 +9,23 @@ distribution; 'Configuring a registry' of Docker's documentation.
 
 from __future__ import annotations
 
-import json
 import posixpath
+import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from pathlib import PurePosixPath
 from typing import Any
 
 import yaml
 
 from runbook.errors import StepFailed
+from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts.container_files import ContainerFile
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import decoded, facts, quote
-from runbook.site import Site
 from runbook.steps.container_drift import variables
+from runbook.steps.container_host import named_container, publishers
 from runbook.steps.container_options import ContainerMount, mounts
-from runbook.steps.containers import PUBLISHED
-from runbook.steps.images import ASK_DOCKER
 
 STORAGE = "/var/lib/registry"
 """The default directory of the images, in the container."""
@@ -38,53 +37,20 @@ LAYOUT = "docker/registry/v2"
 
 _NO_DRIVERS = frozenset({"cache", "delete", "maintenance", "redirect", "tag"})
 
-# `docker cp` also reads a container that is stopped, or has no `cat`.
-CONFIG_OF = rf"""
-config_path() {{
-  _path=$(docker inspect --type container -f '{{{{range .Config.Env}}}}{{{{println .}}}}{{{{end}}}}
-{{{{range .Args}}}}{{{{println .}}}}{{{{end}}}}' "$1" 2>/dev/null | awk '
-    /^REGISTRY_CONFIGURATION_PATH=/ {{ sub(/^[^=]*=/, ""); path = $0 }}
-    !/^[A-Za-z0-9_.]+=/ {{
-      for (i = 1; i <= NF; i++) {{ if (last == "serve" || $i ~ /[.]ya?ml$/) path = $i; last = $i }}
-    }}
-    END {{ print path }}')
-  echo "${{_path:-{CONFIG}}}"
-}}
-registry_config() {{
-  _file=$(config_path "$1")
-  _text=$(timeout 30 docker exec "$1" cat "$_file" 2>/dev/null) ||
-    _text=$(timeout 30 docker cp -L "$1:$_file" - 2>/dev/null | tar -xOf - 2>/dev/null) || _text=
-  echo "registry_config=$1 $(printf %s "$_text" | base64 -w 0) $_file"
-}}
-"""
-"""Defines the sh functions `config_path CONTAINER`, and `registry_config ID`, whose output may contain secrets."""
 
-CONFIGS = (
-    CONFIG_OF
-    + r"""
-for id in $ids; do
-  about=$(docker inspect --type container -f '{{.Image}} {{.Config.Image}} {{.Path}} {{.Args}} {{.Config.Env}}' "$id")
-  case $about in (*registry*|*REGISTRY_*) ;; (*) continue;; esac
-  registry_config "$id"
-  docker inspect --type image -f 'own={{.Id}} {{json .Config}}' "${about%% *}" || :
-done 2>/dev/null
-"""
-)
-"""Prints the configuration and the image of each container in `$ids` that may be a registry or its web UI."""
-
-_FIND = """\
-id=$(printf '%s\\n' "$published" | sed -n 's|^published=\\([^ ]*\\) .* {port}/[0-9]*/tcp .*|\\1|p' | head -n 1)
-[ -n "$id" ] || id=$(docker inspect --type container -f '{{{{.Id}}}}' {name} 2>/dev/null) || id=
-[ -z "$id" ] || registry_config "$id"
-"""
+def config_path(inspected: Mapping[str, Any]) -> str:
+    """Return the path of the configuration in a registry's container."""
+    path = variables(inspected["Config"]).get("REGISTRY_CONFIGURATION_PATH")
+    arguments = [text for text in inspected.get("Args") or () if not re.match(r"[A-Za-z0-9_.]+=", text)]
+    for previous, word in pairwise(["", *" ".join(arguments).split()]):  # an argument may be a script for `sh -c`
+        if previous == "serve" or word.endswith((".yml", ".yaml")):
+            path = word
+    return path or CONFIG
 
 
-def find_script(name: str, port: int) -> str:
-    """Return the sh text that sets `$id` to the registry's container, and prints its configuration.
-
-    That is the container which publishes `port`, or else the one with this `name`. The text must follow `PUBLISHED`.
-    """
-    return CONFIG_OF + _FIND.format(name=quote(name), port=port)
+def config_file(inspected: Mapping[str, Any]) -> ContainerFile:
+    """Return the fact that `RegistrySettings.of` needs for a container."""
+    return ContainerFile(inspected["Id"], config_path(inspected))
 
 
 @dataclass(frozen=True)
@@ -101,32 +67,38 @@ class RegistrySettings:
     mounts: tuple[ContainerMount, ...] = ()
     configured: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
-    @staticmethod
-    def probe(site: Site) -> str:
-        """Return the sh text that `ask` runs."""
-        inspect = """[ -z "$id" ] || docker inspect --type container -f 'container={{json .}}' "$id"\n"""
-        return ASK_DOCKER + PUBLISHED + find_script(site.registry.container, site.registry.port) + inspect
-
     @classmethod
     def ask(cls, hosts: Hosts) -> RegistrySettings:
-        """Read the container on the registry's host. Raises nothing."""
+        """Read the container that publishes the registry's port, or else the one with its name. Raises nothing."""
         registry = hosts.site.registry
-        (output,) = hosts.having("registry").run(cls.probe(hosts.site)).values()
-        present = facts(output.stdout)
-        if not output.ok:
-            return cls(output.failure())
-        if "silent" in present:
-            return cls(f"Docker does not answer: {present['silent']}")
-        if "container" not in present:
-            return cls(f"there is no container {registry.container}")
-        return cls.read(json.loads(present["container"]), output.stdout)
+
+        def find(host: HostFacts) -> RegistrySettings:
+            containers = publishers(host, registry.container, [registry.port])
+            container = next(iter(containers), None) or named_container(host, registry.container)
+            if container is None:
+                return cls(f"there is no container {registry.container}")
+            return cls.of(host, container.inspected)
+
+        (settings,) = hosts.having("registry").examine(find).values()
+        if isinstance(settings, Unknown):
+            return cls(str(settings))
+        return settings
 
     @classmethod
-    def read(cls, inspected: Mapping[str, Any], output: str) -> RegistrySettings:
-        """Combine a container, as `docker inspect` shows it, with the output of `registry_config` for it."""
-        name = inspected["Name"].removeprefix("/")
-        lines = (line.split(" ", 2) for line in values(output, "registry_config"))
-        text, file = next(((decoded(text), file) for of, text, file in lines if of == inspected["Id"]), ("", CONFIG))
+    def of(cls, host: HostFacts, inspected: Mapping[str, Any]) -> RegistrySettings:
+        """Read the configuration of a container, as `docker inspect` shows it. Raises nothing."""
+        answer = host[config_file(inspected)]
+        if isinstance(answer, Found):
+            return cls.read(inspected, answer.value.text)
+        settings = cls.read(inspected, "")
+        if isinstance(answer, Unknown):
+            return replace(settings, unknown=f"{settings.unknown}: {answer}")
+        return settings
+
+    @classmethod
+    def read(cls, inspected: Mapping[str, Any], text: str) -> RegistrySettings:
+        """Combine a container, as `docker inspect` shows it, with the text of its configuration file."""
+        name, file = inspected["Name"].removeprefix("/"), config_path(inspected)
         configured, effective = _mapping(text), _mapping(text)
         for variable, value in sorted(variables(inspected["Config"]).items()):
             if variable.startswith("REGISTRY_"):

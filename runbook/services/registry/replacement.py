@@ -10,10 +10,13 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
-from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, find_script
+from runbook.facts import Found, HostFacts
+from runbook.facts.container_files import EditedPaths, RegistryFiles
+from runbook.facts.docker import DockerInfo
+from runbook.facts.files import PathStatus, RealPath
+from runbook.remote.engine.step import Change, host_of
+from runbook.remote.ssh.shell import quote
+from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables
 from runbook.steps.containers import Container, ServiceContainer
@@ -54,20 +57,17 @@ uncopied() {{
 }}
 """
 
-# The root directory is known only once the output is parsed, so every mount is searched for one.
-_COPIES = r"""
-timeout 30 docker diff "${id:-none}" 2>/dev/null | grep -vF /docker/registry/v2/ | sed -n 's/^[AC] /edited=/p'
-docker inspect --type container -f '{{range .Mounts}}{{println .Source}}{{end}}' "${id:-none}" 2>/dev/null |
-  while IFS= read -r source; do
-    [ -d "$source" ] || continue
-    echo "$source"
-    [ "$source" = "$data_dir" ] ||
-      timeout 10 find -H "$source" -mindepth 2 -maxdepth 4 -name docker -type d -prune -printf '%h\n' 2>/dev/null
-  done | while IFS= read -r root; do
-    if [ "$(readlink -m "$root")" = "$(readlink -m "$data_dir")" ]; then echo "same_directory=$root"
-    else echo "uncopied=$(uncopied "$root" "$data_dir") $root"; fi
-  done
-"""
+
+def _is_copied(host: HostFacts, directory: str, copy: str) -> bool:
+    """Return whether `copy` has all images of a registry's root directory. Raises FactUnknown."""
+    original, copied = f"{directory}/{LAYOUT}", f"{copy}/{LAYOUT}"
+    host.load(map(PathStatus, (directory, original, copied)))
+    if host.value(PathStatus(original)) is None:  # nothing was ever pushed
+        return host.value(PathStatus(directory)) is not None
+    files = host.need(RegistryFiles(original))
+    if host.value(PathStatus(copied)) is None:
+        return not files
+    return files <= host.need(RegistryFiles(copied))
 
 
 def compare_script(directory: str, copy: str) -> str:
@@ -102,34 +102,31 @@ class RegistryContainer(ServiceContainer):
     def _data_dir(self) -> str:
         return next((host for host, inside in self.volumes.items() if inside == STORAGE), "")
 
-    def _probe_more(self) -> str:
-        find = find_script(self.name, next(iter(self.ports), 0))
-        return f"{super()._probe_more()}{find}data_dir={quote(self._data_dir)}{_UNCOPIED}{_COPIES}"
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         """Raises StepFailed if a replacement would lose images or settings, or if its image is not supported."""
-        inspected = None if "silent" in facts(state) else self._existing(state)
+        host = host_of(state)
+        inspected = self._existing(host) if isinstance(host[DockerInfo()], Found) else None
         notes = registry_notes(inspected["Config"]["Image"] if inspected else "", self.image)
         if inspected is None:
             change = super().plan(state, pending)
         else:
-            settings = RegistrySettings.read(inspected, state)
-            step = self.fitted(inspected, settings, state)
+            settings = RegistrySettings.of(host, inspected)
+            step = self.fitted(inspected, settings, host)
             change = Container.plan(step, state, pending)
             if change is not None and "replace" in change.actions:
-                self._require_settings(inspected, settings, state)
-                change = self._with_images(change, settings, state)
+                self._require_settings(inspected, settings, host)
+                change = self._with_images(change, settings, host)
         if change is None or change.kept:
             return change
         return replace(change, consequence="; ".join([change.consequence, *notes]))
 
-    def fitted(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> RegistryContainer:
+    def fitted(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> RegistryContainer:
         """Return this step in the terms of a container that reaches the same effect with other mounts or variables."""
         current, step = variables(inspected["Config"]), self._with_access(inspected, settings)
         if settings.unknown:
             return step
         environment, volumes, managed = dict(step.environment), dict(step.volumes), set(step.managed)
-        loses_file = self._loses_file(inspected, settings, state)
+        loses_file = self._loses_file(inspected, settings, host)
         has_effect = environment.get(DELETE_ENABLED) == str(settings.deletes).lower()
         if has_effect and not loses_file and DELETE_ENABLED not in current:
             del environment[DELETE_ENABLED]
@@ -138,7 +135,7 @@ class RegistryContainer(ServiceContainer):
         implied = {"command"} if settings.mount_of(settings.file) else set()  # another image may read another file
         mount = settings.mount_of(settings.root)
         volumes.pop(self._data_dir, None)
-        if mount is not None and self._is_in_place(settings, state):
+        if mount is not None and self._is_in_place(settings, host):
             implied.add(mount.setting)
         elif self._data_dir and settings.kind("storage") in _LOCAL_DRIVERS:
             volumes[self._data_dir] = settings.root
@@ -163,29 +160,36 @@ class RegistryContainer(ServiceContainer):
             managed.add(f"volume {FILES}")
         return replace(self, environment=environment, managed=frozenset(managed))
 
-    def _is_in_place(self, settings: RegistrySettings, state: str) -> bool:
-        return settings.directory in (self._data_dir, *values(state, "same_directory"))
+    def _is_in_place(self, settings: RegistrySettings, host: HostFacts) -> bool:
+        if settings.directory is None or not self._data_dir:
+            return False
+        if settings.directory == self._data_dir:
+            return True
+        current, desired = host.existing(map(RealPath, (settings.directory, self._data_dir)))
+        return current == desired
 
-    def _loses_file(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> bool:
+    def _loses_file(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> bool:
         """Return whether the configuration file belongs to an image that is replaced."""
-        return self._gets_another_image(inspected, state) and settings.mount_of(settings.file) is None
+        return self._gets_another_image(inspected, host) and settings.mount_of(settings.file) is None
 
-    def _gets_another_image(self, inspected: Mapping[str, Any], state: str) -> bool:
+    def _gets_another_image(self, inspected: Mapping[str, Any], host: HostFacts) -> bool:
         current: str = inspected["Image"]
-        return facts(state).get("image", current).partition(" ")[0] != current
+        return self._image_id(host) != current
 
-    def _require_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings, state: str) -> None:
+    def _require_settings(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> None:
         """Raise StepFailed unless the new container will have the configuration and the users of the current one."""
         if settings.unknown:
             hint = f"repair that file; or, if {self._data_dir} has the images, remove the container with `docker rm -f`"
             raise StepFailed(settings.problem, hint)
         hint = f"copy it to the host (docker cp {settings.container}:{settings.file} .), and mount it in the container"
-        if settings.file in values(state, "edited") and settings.mount_of(settings.file) is None:
+        paths = {keys: str(settings.value(*keys) or "") for keys in _FILE_SETTINGS}
+        inside = tuple(path for path in (settings.file, *paths.values()) if path and settings.mount_of(path) is None)
+        edited = host.need(EditedPaths(inspected["Id"], inside)) if inside else frozenset()
+        if settings.file in edited:
             raise StepFailed(f"{settings.file} was edited inside {settings.container}: a new one would lose it", hint)
-        for keys in _FILE_SETTINGS:
-            path = str(settings.value(*keys) or "")
+        for keys, path in paths.items():
             is_supplied = path.startswith(f"{FILES}/") and FILES in self.volumes
-            is_lost = path in values(state, "edited") or self._gets_another_image(inspected, state)
+            is_lost = path in edited or self._gets_another_image(inspected, host)
             if path.startswith("/") and settings.mount_of(path) is None and is_lost and not is_supplied:
                 message = f"{path} ({'.'.join(keys)}) exists only inside {settings.container}: a new one would lose it"
                 raise StepFailed(message, hint.replace(settings.file, path))
@@ -193,13 +197,13 @@ class RegistryContainer(ServiceContainer):
         for section, usual in _OFFICIAL.items():
             if isinstance(content := settings.configured.get(section), dict):
                 own += [f"{section}.{key}" for key in sorted(content.keys() - usual)]
-        if own and self._loses_file(inspected, settings, state):
+        if own and self._loses_file(inspected, settings, host):
             message = f"{settings.file} of the current image sets {', '.join(own)}, which {self.image} may lack"
             raise StepFailed(message, hint)
 
-    def _with_images(self, change: Change, settings: RegistrySettings, state: str) -> Change:
+    def _with_images(self, change: Change, settings: RegistrySettings, host: HostFacts) -> Change:
         """Return a replacement that is known to serve the same images. Raises StepFailed otherwise."""
-        if self._is_in_place(settings, state) or settings.kind("storage") not in _LOCAL_DRIVERS:
+        if self._is_in_place(settings, host) or settings.kind("storage") not in _LOCAL_DRIVERS:
             return change
         name, target = settings.container, self._data_dir
         if (directory := settings.directory) is None:
@@ -208,7 +212,7 @@ class RegistryContainer(ServiceContainer):
                 "save them with `runbook backup`, and go on only if it is complete: it will be the only copy. Then "
                 "remove the container, run this again, and restore them",
             )
-        if f"0 {directory}" not in values(state, "uncopied"):
+        if not _is_copied(host, directory, target):
             raise StepFailed(
                 f"{name} keeps its images in {directory}, and registry.data_dir {target} has no complete copy of them",
                 f"set registry.data_dir to {directory}; or copy them: cp -a {quote(directory)}/. {quote(target)}; "

@@ -14,17 +14,21 @@ Sources: 'Deploying a registry server' and 'Configuring a registry' of Docker's 
 
 from __future__ import annotations
 
-import base64
 import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from pathlib import PurePosixPath
 
 import bcrypt
 
 from runbook.errors import ParameterError, StepFailed
+from runbook.facts.containers import InspectedContainer
+from runbook.facts.docker import DockerInfo
+from runbook.facts.fact import AnyFact
+from runbook.hashing import sha256
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import ANYTHING, Change, Step
+from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import Facts, facts, quote
 from runbook.secrets import Secret
@@ -58,13 +62,14 @@ from runbook.services.registry.trust import (
 )
 from runbook.site import Site
 from runbook.steps import Absent, Directory, EditedFile, File
+from runbook.steps.container_host import named_container
 from runbook.steps.containers import RECREATE
 from runbook.steps.files import CONTENT_CAP
-from runbook.steps.images import Image
+from runbook.steps.images import NO_DOCKER, Image, once_docker_answers
 from runbook.steps.json_file import JsonMembers
 from runbook.steps.labels import ContainerDirectory
-from runbook.steps.move_me import started_at, watched
-from runbook.steps.services import newer
+from runbook.steps.move_me import started_at
+from runbook.steps.services import file_times, newer
 
 _PASSWORD_SIZE = 72  # bytes that bcrypt accepts
 
@@ -159,25 +164,21 @@ class Htpasswd(EditedFile):
         return f"user {self.user} in {self.path}"
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = self._present(state)
-        content = base64.b64decode(present.get("content", ""))
-        if int(present.get("size", 0)) > CONTENT_CAP:
+        present = self.present(host_of(state))
+        if present is not None and present.size > CONTENT_CAP:
             raise StepFailed(f"{self.path} is larger than {CONTENT_CAP} bytes", "check the file; nothing was changed")
-        absent = present["kind"] == "absent"
+        content = present.data if present else b""
         current = "no such user" if self._hash(content) is None else "another password"
         differences = {} if self._matches(content) else {self.user: (current, "password of the parameters")}
-        if not absent and present["mode"] != "600":
-            differences["mode"] = (present["mode"], "600")
-        if not absent and present.get("owner", "root") != "root":
-            differences["owner"] = (present["owner"], "root")
+        if present is None:
+            return Change("create", before_after(differences), observed="absent", content=self._edited(content))
+        if present.mode != 0o600:
+            differences["mode"] = (f"{present.mode:o}", "600")
+        if present.owner != "root":
+            differences["owner"] = (present.owner, "root")
         if not differences:
             return None
-        return Change(
-            "create" if absent else "edit",
-            before_after(differences),
-            observed="absent" if absent else present["sha256"],
-            content=self._edited(content),
-        )
+        return Change("edit", before_after(differences), observed=sha256(content), content=self._edited(content))
 
     def script(self, change: Change) -> str:
         return self._write(change, "0600", "root:root")
@@ -228,19 +229,20 @@ class RestartIfFilesNewer(Step):
     def label(self) -> str:
         return f"files of {self.container} in use"
 
-    def probe(self) -> str:
-        name = quote(self.container)
-        return (
-            "started=\nif command -v docker >/dev/null 2>&1; then\n"
-            f"  at=$(timeout 30 docker inspect --type container -f '{{{{.State.StartedAt}}}}' {name} 2>/dev/null) &&\n"
-            '  started=$(date -d "$at" +%s.%N)\nfi\necho "started=$started"\n' + watched(self.paths)
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (DockerInfo(), InspectedContainer(self.container), *file_times(self.paths))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = facts(state)
-        if not present["started"]:
+        host = host_of(state)
+        later = once_docker_answers("restart if its files are newer", host, "")
+        if later and later.uncertain:
+            return later
+        container = named_container(host, self.container)
+        if container is None:
             return None  # does not exist yet, and will read the files when it starts
-        changed = newer(self.container, state, float(present["started"]), pending, self.paths, since_boot=False)
+        started = datetime.fromisoformat(container.inspected["State"]["StartedAt"]).timestamp()
+        changed = newer(self.container, host, started, pending, self.paths)
         if not changed:
             return None
         kept = self.data and f"; the data in {self.data} is kept"
@@ -252,6 +254,8 @@ class RestartIfFilesNewer(Step):
         )
 
     def script(self, change: Change) -> str:
+        if change.uncertain:
+            return NO_DOCKER
         return f"docker restart {quote(self.container)} >/dev/null\n"
 
 

@@ -1,0 +1,147 @@
+"""What surrounds a container on its host: the holders of its ports, the units that start it, and Docker's defaults."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from runbook.facts import HostFacts
+from runbook.facts.containers import ContainerDetails, InspectedContainer, running_containers
+from runbook.facts.docker import DockerInfo, docker_daemon
+from runbook.facts.files import FileText, matching_files, text_of
+from runbook.facts.images import InspectedImage
+from runbook.facts.listeners import Listener, listeners
+from runbook.facts.paths import LARGEST
+from runbook.facts.processes import Process, variables
+from runbook.steps.container_drift import DockerDefaults
+
+_ENABLED_UNITS = "/etc/systemd/system/*.wants/*.service"
+_SCRIPT = re.compile(r"(?m)^ExecStart=-?(?:(?:/usr)?/bin/(?:ba)?sh +)?(/\S*)")
+_CONTAINER_ID = re.compile(r"docker[-/]([0-9a-f]{64})")
+
+
+def named_container(host: HostFacts, name: str) -> ContainerDetails | None:
+    """Return the container with exactly this name, or None. Raises FactUnknown.
+
+    `docker inspect` also accepts the beginning of an id as a name.
+    """
+    container = host.value(InspectedContainer(name))
+    if container is None or container.name != name:
+        return None
+    return container
+
+
+def running_details(host: HostFacts) -> list[ContainerDetails]:
+    """Return the running containers; none without Docker. Raises FactUnknown."""
+    return host.existing((running_containers(host) or {}).values())
+
+
+def published_ports(inspected: Mapping[str, Any]) -> frozenset[int]:
+    """Return the TCP ports of the host that a container publishes while it runs."""
+    configured = (inspected.get("HostConfig") or {}).get("PortBindings") or {}
+    current = (inspected.get("NetworkSettings") or {}).get("Ports") or {}
+    return frozenset(
+        int(binding["HostPort"])
+        for inside, bindings in (*configured.items(), *current.items())
+        for binding in bindings or ()
+        if inside.endswith("/tcp") and (binding.get("HostPort") or "").isdecimal()
+    )
+
+
+def publishers(host: HostFacts, name: str, ports: Collection[int]) -> list[ContainerDetails]:
+    """Return the running containers that publish one of the ports. Raises FactUnknown.
+
+    If the container `name` publishes them all, no other is looked for.
+    """
+    own = named_container(host, name)
+    if own is not None and own.is_running and published_ports(own.inspected).issuperset(ports):
+        return [own]
+    return [other for other in running_details(host) if not published_ports(other.inspected).isdisjoint(ports)]
+
+
+def port_holders(host: HostFacts, name: str, ports: Collection[int]) -> tuple[list[ContainerDetails], list[Listener]]:
+    """Return the containers that hold one of the ports, and the processes outside containers that do.
+
+    A container that shares the host's network is identified by the cgroup of its process. Raises FactUnknown.
+    """
+    if not ports:
+        return [], []
+    containers = {container.id: container for container in publishers(host, name, ports)}
+    others = set(ports).difference(*(published_ports(container.inspected) for container in containers.values()))
+    processes = []
+    for listener in listeners(host, others) if others else ():
+        if container := _container_of(host, listener):
+            containers[container.id] = container
+        else:
+            processes.append(listener)
+    return list(containers.values()), processes
+
+
+def _container_of(host: HostFacts, listener: Listener) -> ContainerDetails | None:
+    process = host.value(Process(listener.pid)) if listener.pid else None
+    if process is not None and (match := _CONTAINER_ID.search(process.cgroups)):
+        return host.value(InspectedContainer(match[1]))
+    return None
+
+
+def image_config(host: HostFacts, inspected: Mapping[str, Any], tag: str) -> Mapping[str, Any] | None:
+    """Return the `Config` of a container's own image, or None if that is gone. Raises FactUnknown.
+
+    `tag` names the image that it probably has, which spares a question.
+    """
+    image = host.value(InspectedImage(tag))
+    if image is None or image.id != inspected["Image"]:
+        image = host.value(InspectedImage(inspected["Image"]))
+    return image.config if image else None
+
+
+def starting_units(host: HostFacts, name: str) -> list[str]:
+    """Return the files of the enabled units that start the container `name`. Raises FactUnknown.
+
+    The command may be in the unit or in the script that it runs, on continued lines, and with the unit's name (%n, %p).
+    """
+    starts = re.compile(rf"(?m)docker +(start( +-[-a-z]+)* +|(run|create) .*--name[ =]+){re.escape(name)}( |;|$)")
+    paths = [file.path for file in matching_files(host, _ENABLED_UNITS) if file.kind == "file"]
+    units = []
+    for unit in host.existing(map(FileText, paths)):
+        if "docker" not in unit.text:
+            continue
+        text = f"{unit.text}\n{_script_of(host, unit.text)}".replace("\\\n", " ").replace("\t", " ")
+        text = re.sub(r"(?m)^ *[#;].*|[\"']", "", text)
+        stem = unit.name.removesuffix(".service")
+        if starts.search(text.replace("%n", unit.name).replace("%p", stem).replace("%N", stem)):
+            units.append(unit.path)
+    return units
+
+
+def _script_of(host: HostFacts, unit: str) -> str:
+    """Return the text of the script that a unit runs; empty if it runs none."""
+    programs = _SCRIPT.findall(unit)
+    file = host.value(FileText(programs[-1])) if programs else None
+    if file is None or file.kind != "file" or file.size > LARGEST or not file.text.startswith("#!"):
+        return ""
+    return file.text
+
+
+def docker_defaults(host: HostFacts, inspected: Mapping[str, Any]) -> DockerDefaults:
+    """Return the defaults of Docker, as far as they can explain a setting of this container. Raises FactUnknown."""
+    report = host.need(DockerInfo()).values
+    settings = ""
+    if ((inspected.get("HostConfig") or {}).get("LogConfig") or {}).get("Config"):
+        daemon = docker_daemon(host)
+        settings = f"{text_of(host, '/etc/docker/daemon.json') or ''} {daemon.command if daemon else ''}"
+    has_proxy = any(name.lower().endswith("_proxy") for name in variables(inspected["Config"].get("Env") or ()))
+    return DockerDefaults(
+        report.get("Logging Driver", "json-file"),
+        report.get("Default Runtime", "runc"),
+        settings,
+        has_proxy and '"proxies"' in _client_settings(host),
+    )
+
+
+def _client_settings(host: HostFacts) -> str:
+    """Return the config.json of the Docker client that steps run."""
+    environment = variables((text_of(host, "/proc/self/environ") or "").split("\0"))
+    directory = environment.get("DOCKER_CONFIG") or f"{environment.get('HOME') or '/root'}/.docker"
+    return text_of(host, f"{directory}/config.json") or ""
