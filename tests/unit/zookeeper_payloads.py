@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from model_host import STARTED, ModelHost
+
 from runbook.site import Site
 
 PAYLOADS = Path(__file__).parent.parent / "payloads"
@@ -46,3 +48,16 @@ def site_in(root: Path) -> Site:
         (root / name).mkdir()
     places = {"conf_dir": "conf", "data_dir": "data", "pid_dir": "data", "log_dir": "logs"}
     return site(**{parameter: f"{root}/{name}" for parameter, name in places.items()})
+
+
+ZOO_CFG, PID_FILE = "/etc/zookeeper/conf/zoo.cfg", "/var/lib/zookeeper/zookeeper_server.pid"
+
+
+def running_member(options: str = "", outdated: bool = False, unit: str = "", **details: object) -> ModelHost:
+    """Return a host of `site()` with Java, whose member is process 7. `details` are those of `ModelHost.run`."""
+    host = ModelHost().write("/usr/bin/java", "", mode=0o755).write(PID_FILE, "7")
+    host.write(ZOO_CFG, HADOOP, STARTED + 100 if outdated else 1.0)
+    if unit:
+        host.unit(unit, 7)
+        details["cgroups"] = f"1:name=systemd:/system.slice/{unit}.service\n"
+    return host.run(7, "java", *options.split(), "QuorumPeerMain", ZOO_CFG, **details)

@@ -134,8 +134,8 @@ class Installation(Step):
         if installed:
             message = f"{zookeeper.home} was installed from another archive (SHA-256 {installed[:12]}…)"
             return f"{message}, and the runbook does not upgrade ZooKeeper", f"name that archive again; or, {keep}"
-        home = host.value(PathStatus(zookeeper.home))
-        if home is not None and (home.kind == "file" or host.value(Listing(zookeeper.home))):
+        home, contents = host.value(PathStatus(zookeeper.home)), host.value(Listing(zookeeper.home))
+        if contents or (home is not None and home.kind == "file"):
             return f"{zookeeper.home} is not empty", f"set zookeeper.home to a new directory; or, {keep}"
         stores = [f"{path}/version-2" for path in (zookeeper.data_dir, member.data_log_dir)]
         if data := [store for store in stores if host.value(Listing(store))]:

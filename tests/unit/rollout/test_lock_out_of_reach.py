@@ -10,8 +10,11 @@ from unittest.mock import Mock
 import pytest
 from fleet import Fleet, running
 from kazoo.handlers.threading import KazooTimeoutError
+from model_host import ModelHost
 
 from runbook.errors import LockUnavailable, TunnelFailed
+from runbook.facts import Unknown
+from runbook.facts.listeners import ListeningSocket, ListeningSockets
 from runbook.remote import serving
 from runbook.remote.hosts import Output
 from runbook.remote.presence import Presence
@@ -83,7 +86,7 @@ def test_majority_that_cannot_be_asked_refuses(fleet: Fleet, closed: int, failur
 
 
 def test_refusal_does_not_outweigh_a_listener_on_another_interface(fleet: Fleet, closed: int) -> None:
-    fleet["node1"].program("ss", f"echo State; echo 'LISTEN 0 50 127.0.0.99:{closed} *:*'")
+    fleet["node1"].program("ss", f"echo Netid; echo 'tcp LISTEN 0 50 127.0.0.99:{closed} *:*'")
     with pytest.raises(LockUnavailable, match="is unknown: node1 listens at port"):
         take(fleet, closed, "rejects", members=1)
 
@@ -99,6 +102,10 @@ def test_repair_of_a_hung_member_begins(fleet: Fleet) -> None:
     assert str(take(fleet, 2181, "drops", members=1)).startswith("no member of")
 
 
-@pytest.mark.parametrize("printed", ["listen=2181 7 java\n", "listen=unknown ? \n", "srvr=connected\n"])
-def test_member_that_may_listen_and_reports_no_mode_is_unknown(printed: str) -> None:
-    assert serving.judge("node1", 2181, Output(printed, "", 0)).presence is Presence.UNKNOWN
+@pytest.mark.parametrize(
+    ("printed", "sockets"),
+    [("", (ListeningSocket("tcp", "*", 2181, {7: "java"}),)), ("", Unknown("no ss")), ("srvr=connected\n", ())],
+)
+def test_member_that_may_listen_and_reports_no_mode_is_unknown(printed: str, sockets: object) -> None:
+    host = ModelHost(given={ListeningSockets: sockets})
+    assert serving.judge(host.facts(), 2181, Output(printed, "", 0)).presence is Presence.UNKNOWN

@@ -1,18 +1,15 @@
-"""A restart of ZooKeeper or Docker keeps what the process has, or is refused before the stop."""
+"""A restart of Docker keeps what the process has, or is refused before the stop."""
 
 from __future__ import annotations
 
-import os
-import signal
 import subprocess
 from pathlib import Path
 
 import pytest
 from docker_payloads import answer
-from local_host import PRESENT, LocalHost, encoded, write_program
-from zookeeper_payloads import site, site_in
+from local_host import PRESENT, encoded
+from zookeeper_payloads import site
 
-from runbook.concurrency import poll
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change
 from runbook.services.docker.restart import DockerRestart
@@ -21,12 +18,7 @@ from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
 from runbook.services.versions.docker_package import docker_probe, installed_docker
 from runbook.services.versions.inventory import STORAGE_DRIVER
-from runbook.services.zookeeper import report
-from runbook.services.zookeeper.config import member_differences, server_lines
-from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
 
-CONF, HOME = site().zookeeper.conf_dir, site().zookeeper.home
-ENV = f"{CONF}/zookeeper-env.sh"
 PACKAGED = "/usr/lib/systemd/system/docker.service"
 RESTART = Change("restart", actions=("restart",))
 
@@ -43,137 +35,6 @@ def runs(command: str, **environment: str) -> str:
     lines = [f"runs={word}" for word in command.split()]
     lines += [f"environ={name} {value}" for name, value in environment.items()]
     return "\n".join(["launch=read", *lines, ""])
-
-
-# ZooKeeper
-
-
-def member(options: str, env_file: str = "", **environment: str) -> str:
-    """Return the state of a member whose zoo.cfg is newer than its process."""
-    return (
-        f"pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nunit=\njava=yes\nwatched=4500 {CONF}/zoo.cfg\n"
-        f"launch_absent={CONF}/java.env\n{file(ENV, env_file)}"
-        + file(f"{HOME}/bin/zkServer.sh", 'java "-Dzookeeper.log.dir=${ZOO_LOG_DIR}" $JVMFLAGS')
-        + file(f"{HOME}/bin/zkEnv.sh", 'export SERVER_JVMFLAGS="-Xmx${ZK_SERVER_HEAP}m $SERVER_JVMFLAGS"')
-        + runs(f"java -Dzookeeper.log.dir=. -cp a.jar {options} QuorumPeerMain {CONF}/zoo.cfg", **environment)
-    )
-
-
-BY_UNIT = f"running_user=root\nunit=zk.service\n{unit(f'ExecStart={HOME}/bin/zkServer.sh start', '/etc/zk.service')}"
-
-
-@pytest.mark.parametrize(
-    ("state", "exports"),
-    [
-        (member("-Xmx1000m -Xmx300m", SERVER_JVMFLAGS="-Xmx1000m -Xmx300m"), b"export SERVER_JVMFLAGS=-Xmx300m\n"),
-        (member("-Xss1m -Da=b", 'JVMFLAGS="$JVMFLAGS -Da=b"', JVMFLAGS="-Xss1m -Da=b"), b"export JVMFLAGS=-Xss1m\n"),
-        (member("-Xmx2000m", ZK_SERVER_HEAP="2000"), b"export ZK_SERVER_HEAP=2000\n"),
-        (member("", JAVA_HOME="/opt/jdk", TERM="xterm"), b"export JAVA_HOME=/opt/jdk\n"),
-        (member("-Xmx2g", "JVMFLAGS=-Xmx$(size)"), None),
-        (member("-Xmx2g", "export JVMFLAGS=-Xmx2g", JVMFLAGS="-Xmx2g") + BY_UNIT, None),
-    ],
-    ids=["profile", "appended", "heap variable", "Java", "computed", "unit"],
-)
-def test_a_member_inherits_what_no_file_sets(state: str, exports: bytes | None) -> None:
-    change = service(site()).plan(state)
-    assert change is not None
-    assert (change.content, change.gates) == (exports, ())
-
-
-@pytest.mark.parametrize(
-    ("state", "message"),
-    [
-        (member("-Xmx2g"), "would lose -Xmx2g"),
-        (member("-Xmx2g", "JVMFLAGS=-Xss1m", JVMFLAGS="-Xmx2g"), "would lose -Xmx2g"),
-        (member("-Xmx2g", JVMFLAGS="-Xmx2g") + BY_UNIT, "zk.service would lose -Xmx2g"),
-        (member("-Xmx2g", JVMFLAGS="-Xmx2g") + "own_unit=yes\n", "zookeeper.service would lose -Xmx2g"),
-        (member("") + BY_UNIT + "launch_user=zk\n", "would lose user zk"),
-        (member("") + "other_config=/srv/zoo.cfg\n", "the configuration /srv/zoo.cfg"),
-        (member("-Dx.superDigest=super:c2Vj"), r"superDigest=\*\*\*"),
-        (member("").replace("launch=read", ""), "could not determine"),
-    ],
-    ids=["by hand", "overwritten", "unit", "own unit", "user", "zoo.cfg", "secret", "unknown"],
-)
-def test_a_member_that_would_lose_a_setting_is_not_stopped(state: str, message: str) -> None:
-    with pytest.raises(StepFailed, match=message):
-        service(site(start_at_boot=True)).plan(state)
-
-
-def test_an_edited_heap_is_not_overridden_by_the_old_one() -> None:
-    state = member("-Xmx1g", 'export JVMFLAGS="-Xmx2g $JVMFLAGS"', JVMFLAGS="-Xmx1g") + f"read=b 4500 , {ENV}\n"
-    change = service(site()).plan(state)
-    assert change is not None
-    assert (change.content, change.gates) == (None, ("activate-foreign-flags",))
-    assert "-Xmx1g gets another value" in change.consequence
-
-
-ZKSERVER = """\
-cd "${0%/*}/.."
-[ "$1" = start ] || { kill "$(cat "$ZOOPIDFILE")"; exit; }
-sh bin/java $SERVER_JVMFLAGS QuorumPeerMain "$PWD/conf/zoo.cfg" >/dev/null 2>&1 &
-echo $! > zookeeper_server.pid"""
-
-
-@pytest.mark.parametrize("shell", PRESENT)
-def test_the_heap_of_a_login_survives_a_restart(tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
-    for name, text in {"zkServer.sh": ZKSERVER, "java": "read -r _ < forever", "systemctl": ":"}.items():
-        write_program(tmp_path / "bin", name, text)
-    os.mkfifo(tmp_path / "forever")
-    (tmp_path / "conf").mkdir()
-    (tmp_path / "conf/zoo.cfg").touch()
-    places = dict.fromkeys(("home", "data_dir", "pid_dir", "log_dir"), str(tmp_path))
-    step, path = service(site(conf_dir=f"{tmp_path}/conf", **places)), {"PATH": f"{tmp_path}/bin:/usr/bin:/bin"}
-    host, pid_file = LocalHost(shell, tmp_path / "state", environment=path), tmp_path / "zookeeper_server.pid"
-
-    def command() -> str:
-        return Path(f"/proc/{int(pid_file.read_text())}/cmdline").read_text()
-
-    subprocess.run([tmp_path / "bin/zkServer.sh", "start"], env=path | {"SERVER_JVMFLAGS": "-Xmx300m"}, check=True)
-    try:
-        pid, before = pid_file.read_text(), poll(command, until=lambda text: "-Xmx300m" in text, seconds=60)
-        change = step.plan(host.probe(step), frozenset({f"{tmp_path}/conf/zoo.cfg"}))
-        assert change is not None
-        frame = host.make(step, change)
-        assert (frame.status, frame.err, command()) == (0, "", before)
-        assert pid_file.read_text() != pid
-    finally:
-        os.kill(int(pid_file.read_text()), signal.SIGKILL)
-
-
-def test_myid_may_be_a_link() -> None:
-    (myid,) = identity(site(), site().hosts[0])
-    assert myid.plan("kind=link\ntarget=/etc/myid\nid=1\n") is None
-    with pytest.raises(StepFailed, match="link"):
-        myid.plan("kind=link\ntarget=/etc/myid\nid=2\n")
-
-
-GETENT = """case $2 in
-  (zk[123]) echo "198.51.100.1${2#zk} STREAM $2";;
-  (loop) echo "127.0.1.1 STREAM $2";;
-  (pool) printf '198.51.100.1%s STREAM\\n' 1 2;;
-  (*) exit 2;;
-esac"""
-
-
-@pytest.mark.parametrize("shell", PRESENT)
-@pytest.mark.parametrize("name", ["zk1", "zk2", "loop", "pool", "unknown"])
-def test_a_name_stays_if_it_resolves_to_its_member(tmp_path: Path, shell: str, name: str) -> None:
-    parameters = site_in(tmp_path)
-    step, _ = settings(parameters)
-    text = f"tickTime=2000\ninitLimit=10\nsyncLimit=5\nclientPort=2181\ndataDir={tmp_path}/data\n"
-    text += f"server.1={name}:2888:3888\nserver.2 = zk2:2888:3888\nserver.3=198.51.100.13:2888:3888\n"
-    (tmp_path / "conf/zoo.cfg").write_text(text)
-    of_step, of_guard, of_diagnosis = (
-        answer(tmp_path, shell, probe, getent=GETENT)
-        for probe in (step.probe(), RunningMember.probe(parameters), report.probe(parameters))
-    )
-    change = step.plan(of_step.stdout)
-    assert (change and change.additions[1:]) == (None if name == "zk1" else ["server.1=198.51.100.11:2888:3888"])
-    diagnosed = report.MemberReport(parameters, parameters.hosts[0], of_diagnosis)
-    for config in (RunningMember.parse(of_guard.stdout).config, diagnosed.zoo_cfg):
-        differences = member_differences(config.servers, server_lines(parameters), 2181, config.machine)
-        assert list(differences) == ([] if name == "zk1" else ["server.1"])
 
 
 # Docker

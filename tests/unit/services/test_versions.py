@@ -16,6 +16,7 @@ from types import SimpleNamespace
 import pytest
 from docker_payloads import answer
 from local_host import PRESENT, LocalHost
+from model_host import ModelHost
 from registry_site import site as registry_site
 
 from docs import versions as documentation
@@ -514,7 +515,7 @@ def test_an_archive_of_an_unsupported_zookeeper_is_not_installed(tmp_path: Path)
         f"{text}artifacts: {{zookeeper: {{file: zk.tgz, sha256: '{'0' * 64}'}}}}", tmp_path / "t.yml"
     )
     with pytest.raises(StepFailed, match=r"3\.3\.6 is not supported"):
-        Installation(described).plan("installed=\njava=yes\nstaged=\n")
+        ModelHost().write("/usr/bin/java", "", mode=0o755).plan(Installation(described))
 
 
 @pytest.mark.parametrize(("serving", "allowed"), [(None, True), ("3.8.0-5a02a05", True), ("3.4.6-169--1", False)])

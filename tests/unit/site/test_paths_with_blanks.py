@@ -32,6 +32,7 @@ from runbook.services.syslog import order
 from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import report
 from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.member import HostMember
 from runbook.site import Site
 from runbook.steps import Lines
 
@@ -105,7 +106,7 @@ def test_zookeeper_is_configured_and_its_data_is_found(host: LocalHost, tmp_path
     site = site.model_copy(update={"zookeeper": site.zookeeper.model_copy(update=paths)})
     assert host.apply(zookeeper.settings(site)[0])
     assert f"dataDir={data}" in (conf / "zoo.cfg").read_text().splitlines()
-    member = report.MemberReport(site, site.hosts[0], output_of(sh(report.probe(site))))
+    member = report.MemberReport(site.hosts[0], HostMember(site, host.facts()))
     assert (member.data, member.myids) == (str(data), {str(data): "1", str(conf): "7"})
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from local_host import LocalHost
 from mesos_site import site
+from model_host import ModelHost, on_models
 
 from runbook.errors import (
     CheckFailed,
@@ -154,9 +155,9 @@ def test_leaving_member_that_was_left_stopped_is_started(
         spared.update({host.name: before(host).holds for host in hosts})
 
     monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(tuple(member(host.name) for host in before.hosts)))
-    monkeypatch.setattr(Hosts, "run", lambda hosts, *_, **__: {h.name: Output(status=0, stdout=h.name) for h in hosts})
+    on_models(monkeypatch, ModelHost)
     monkeypatch.setattr(
-        RunningMember, "parse", lambda name: RunningMember("1" if name in running else "", "", config_of(known))
+        RunningMember, "read", lambda _, host: RunningMember("1" if host.name in running else "", "", config_of(known))
     )
     monkeypatch.setattr(Hosts, "apply", start)
     monkeypatch.setattr(Hosts, "rolling", restart)
@@ -193,7 +194,7 @@ def test_member_does_not_return_with_old_transaction_logs(monkeypatch: pytest.Mo
     four = FIVE.model_copy(update={"hosts": FIVE.hosts[:4]})
     member = RunningMember("", "", config_of(four, "dataLogDir=/txns\n"))
     monkeypatch.setattr(ChangeMembers, "_running_members", lambda _, hosts: {host.name: member for host in hosts})
-    monkeypatch.setattr(Hosts, "run_checked", lambda _, script: {"node4": "log.1\n" if "/txns/" in script else ""})
+    on_models(monkeypatch, lambda name: ModelHost().write("/txns/version-2/log.1", ""))
     members = operation(THREE, FIVE)
     with pytest.raises(StepFailed, match="node4: /txns/version-2 has data"):
         members._join(members._transition.stages[0], FIVE.hosts[3], dynamic=False)

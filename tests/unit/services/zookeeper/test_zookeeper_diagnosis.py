@@ -1,45 +1,48 @@
-"""Why a ZooKeeper does not start: the findings for reports of members, and the probe that prints the reports.
+"""Why a ZooKeeper does not start: the findings for reports of members, and the reading of real files.
 
-Most tests change single lines of the report of a healthy member, which the real probe printed once.
+Most tests change single things on the model of a healthy member.
 """
 
 from __future__ import annotations
 
-import base64
 import os
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Iterator, Mapping
-from functools import cached_property
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
-from local_host import PRESENT
+from local_host import PRESENT, LocalHost
+from model_host import ModelHost
 from zookeeper_payloads import PAYLOADS, recorded, site, site_in
 
 from runbook.errors import HostUnreachable
+from runbook.facts import Found, Unknown
+from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.listeners import ListeningSocket, ListeningSockets
+from runbook.facts.logs import LogEnd, LogLines
+from runbook.facts.processes import CommandLines, ProcessWords
+from runbook.facts.system import SystemName, Uname
 from runbook.findings import Finding
 from runbook.remote.hosts import Output
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.services.zookeeper.diagnose import diagnose
-from runbook.services.zookeeper.report import COMPLAINTS, probe
+from runbook.services.zookeeper.report import MemberReport
+from runbook.services.zookeeper.report import complaints as complaints_in
 from runbook.site import Site
 
 JAVA = f"java -cp /etc/zookeeper/conf:/usr/share/zookeeper.jar org.apache.zookeeper.server.quorum.{PROCESS} zoo.cfg"
 LOGS = PAYLOADS / "zookeeper-3.8" / "logs"
 
 
-def run(site: Site, shell: str = "sh") -> str:
-    """Return the output of the probe without the processes and ports of this machine."""
-    done = subprocess.run([shell, "-s"], input=probe(site), text=True, capture_output=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
-    return "".join(
-        line
-        for line in done.stdout.splitlines(keepends=True)
-        if not line.startswith(("runs=", "neighbour=", "listen=", "pidprocess="))
-    )
+DISK = DiskSpace("/", "xfs", 1 << 40, 0, 1 << 40, 10_000, 10_000)
+
+
+def report_of(site: Site, host: ModelHost, name: str = "node3") -> MemberReport:
+    return MemberReport.read(site, replace(host, name=name).facts())
 
 
 class Member:
@@ -55,44 +58,92 @@ class Member:
         (root / "data/myid").write_text("3\n")
         shutil.copytree(PAYLOADS / "zookeeper-3.8" / "version-2", root / "data/version-2")
 
-    @cached_property
-    def report(self) -> str:
-        """The output of the probe."""
-        return run(self.site)
+    @property
+    def report(self) -> ModelHost:
+        """The host of the stopped member, with the files below `root`."""
+        host = ModelHost().mkdir(f"{self.root}/logs")
+        for path in filter(Path.is_file, self.root.rglob("*")):
+            host.write(str(path), path.read_bytes())
+        host.given |= {Uname: SystemName("node3.example"), ListeningSockets: (), Disk: DISK}
+        return host
 
-    def changed(self, **values: str | list[str]) -> str:
-        """Return the report with other values; a list gives any number of lines."""
-        lines = [line for line in self.report.splitlines() if line.partition("=")[0] not in values]
-        for key, value in values.items():
-            lines += [f"{key}={text}" for text in ([value] if isinstance(value, str) else value)]
-        return "\n".join(lines)
+    def changed(self, **values: Any) -> ModelHost:
+        """Return the host with the things that are named changed; a list gives any number of them."""
+        host, conf = self.report, f"{self.root}/conf"
 
-    def with_cfg(self, text: str, **values: str | list[str]) -> str:
-        """Return the report with another zoo.cfg."""
-        return self.changed(cfg=encoded(text), **values)
+        def several(key: str) -> list[Any]:
+            value = values.get(key, [])
+            return value if isinstance(value, list) else [value]
 
-    def findings(self, report: str, *serving: str, others: str = "") -> list[Finding]:
-        """Return the findings about this member; `others` is the report of the other two."""
-        outputs = {name: Output(others, "", 0) for name in ("node1", "node2") if others}
-        outputs["node3"] = Output(report, "", 0)
+        def start(pid: int, command: str, **details: Any) -> None:
+            host.run(pid, *command.split(), directory=conf, **details)
+
+        def remove(prefix: str) -> None:
+            host.files = {path: file for path, file in host.files.items() if not path.startswith(prefix)}
+
+        for pid in several("pidfile"):
+            host.write(f"{self.data}/zookeeper_server.pid", pid)
+        if "runs" in values:
+            start(int(values["runs"]), JAVA.replace("zoo.cfg", values.get("runswith", "zoo.cfg")))
+        if "pidprocess" in values:
+            start(int(values["pidfile"]), values["pidprocess"], in_container="pidcontained" in values)
+        for port, pid, command in (line.split(" ", 2) for line in several("listen")):
+            start(int(pid), command, in_container=pid == values.get("contained"))
+            host.given[ListeningSockets] += (ListeningSocket("tcp", "*", int(port), {int(pid): "java"}),)
+        for pid, path in map(str.split, several("neighbour")):
+            start(int(pid), JAVA.replace("zoo.cfg", path))
+            host.write(path, "")
+        if "txns" in values:
+            host.mkdir(values["txns"])
+            host.write(str(self.zoo_cfg), f"{self.zoo_cfg.read_text()}dataLogDir={values['txns']}\n")
+        for key, prefix in {"file": "version-2", "myid": "myid", "nodata": ""}.items():
+            if key in values:
+                remove(f"{self.data}/{prefix}")
+        if "nocfg" in values:
+            remove(str(self.zoo_cfg))
+        for key, directory in {"file": self.data, "txnfile": values.get("txns")}.items():
+            for name, content, owner in several(key):
+                host.write(f"{directory}/version-2/{name}", content, owner=owner)
+        for directory, content in (line.split(" ", 1) for line in several("myid")):
+            host.write(f"{directory}/myid", content)
+        texts = {"cfg": self.zoo_cfg, "dynamic": "/etc/zoo.cfg.dynamic", "hosts": "/etc/hosts"}
+        for key, path in (texts | {"zookeeper_env": f"{conf}/zookeeper-env.sh"}).items():
+            if key in values:
+                host.write(str(path), "\n".join(several(key)).encode("latin-1"))
+        if "complaint" in values:
+            host.write(f"{self.root}/logs/zookeeper.log", "").given[LogEnd] = LogLines(tuple(several("complaint")))
+        host.given[Disk] = values.get("disk", DISK)
+        return host
+
+    def with_cfg(self, text: str, **values: Any) -> ModelHost:
+        """Return the host with another zoo.cfg."""
+        return self.changed(cfg=text, **values)
+
+    def findings(self, report: ModelHost, *serving: str, others: ModelHost | None = None) -> list[Finding]:
+        """Return the findings about this member; `others` is the state of the other two."""
+        reports = {name: report_of(self.site, others, name) for name in ("node1", "node2") if others}
+        reports["node3"] = report_of(self.site, report)
         modes = dict(zip(serving, ("leader", "follower", "follower"), strict=False))
-        return list(diagnose(self.site, outputs, modes).of("node3"))
+        return list(diagnose(self.site, reports, modes, {}).of("node3"))
 
-    def finding(self, report: str, *serving: str, others: str = "") -> Finding:
+    def read(self, shell: str = "dash") -> MemberReport:
+        """Return the report from the real files, without the ZooKeepers and the ports of this machine."""
+        facts = LocalHost(shell, self.root / "state").facts()
+        facts.name = "node3"
+        facts._answers |= {CommandLines(): Found(ProcessWords({})), ListeningSockets(): Found(())}
+        return MemberReport.read(self.site, facts)
+
+    def finding(self, report: ModelHost, *serving: str, others: ModelHost | None = None) -> Finding:
         (finding,) = self.findings(report, *serving, others=others)
         return finding
 
-    def running(self, **values: str | list[str]) -> str:
-        """Return the report of a member that runs."""
-        return self.changed(runs="7", pidfile="7", pidprocess=JAVA, **values)
+    def running(self, **values: Any) -> ModelHost:
+        """Return the host of a member that runs."""
+        return self.changed(runs="7", pidfile="7", **values)
 
 
 QUORUM = ("node1", "node2")
 ALL = (*QUORUM, "node3")
-
-
-def encoded(text: str) -> str:
-    return base64.b64encode(text.encode("latin-1")).decode()
 
 
 @pytest.fixture(scope="module")
@@ -150,26 +201,26 @@ def test_another_zookeeper_of_the_host_is_not_the_member(member: Member) -> None
 
 
 def test_a_zookeeper_with_another_zoo_cfg(member: Member) -> None:
-    finding = member.finding(member.running(runswith="7 other.cfg"), *ALL)
+    finding = member.finding(member.running(runswith="other.cfg"), *ALL)
     assert finding.cause == "ZooKeeper runs with another zoo.cfg"
     assert "process 7 was started with other.cfg" in finding.evidence
 
 
 def test_a_member_whose_own_name_is_the_loopback(member: Member) -> None:
     # only the name in zoo.cfg matters
-    finding = member.finding(member.changed(maps=["node3.example 127.0.1.1 2", "198.51.100.13 127.0.0.1 3"]), *ALL)
+    finding = member.finding(member.changed(hosts=["", "127.0.1.1 node3.example", "127.0.0.1 198.51.100.13"]), *ALL)
     assert finding.cause == "its own name resolves to a loopback address"
     assert "line 3 maps 198.51.100.13 to 127.0.0.1" in finding.evidence
 
 
 def test_zookeeper_env_may_set_other_paths(member: Member) -> None:
-    variables = ["ZOO_LOG_DIR /var/log/zookeeper", "ZOOPIDFILE /var/run/zookeeper/zookeeper_server.pid"]
+    variables = ["ZOO_LOG_DIR=/var/log/zookeeper", "ZOOPIDFILE=/var/run/zookeeper/zookeeper_server.pid"]
     pids, logs = member.findings(member.changed(zookeeper_env=variables), *QUORUM)
     assert pids.cause == "zkServer.sh writes another pid file"
     assert f"ZOOPIDFILE=/var/run/zookeeper/zookeeper_server.pid, expected {member.data}" in pids.evidence
     assert pids.hint == "set zookeeper.pid_dir to /var/run/zookeeper"
     assert logs.hint == "set zookeeper.log_dir to /var/log/zookeeper"
-    same = [f"ZOO_LOG_DIR {member.root}/logs/", f'ZOOPIDFILE "{member.data}/zookeeper_server.pid"']
+    same = [f"ZOO_LOG_DIR={member.root}/logs/", f'ZOOPIDFILE="{member.data}/zookeeper_server.pid"']
     assert member.findings(member.changed(zookeeper_env=same), *ALL) == []
 
 
@@ -205,7 +256,7 @@ def test_a_wrong_myid(member: Member, content: str, evidence: str) -> None:
 
 
 def test_a_missing_zoo_cfg(member: Member) -> None:
-    assert member.finding(member.changed(cfg=[], nocfg="zoo.cfg"), *QUORUM).cause == "zoo.cfg is missing"
+    assert member.finding(member.changed(nocfg="yes"), *QUORUM).cause == "zoo.cfg is missing"
 
 
 @pytest.mark.parametrize(
@@ -249,20 +300,23 @@ def test_members_may_be_in_a_dynamic_file(member: Member) -> None:
     path = "/etc/zoo.cfg.dynamic"
     static = f"dataDir={member.data}\ndynamicConfigFile={path}\n"
     dynamic = "\n".join(f"{line}:participant;0.0.0.0:2181" for line in member.lines)
-    assert member.findings(member.with_cfg(static, dynamicfile=path, dynamic=encoded(dynamic)), *ALL) == []
-    other = encoded(dynamic.replace("100.12", "100.99"))
-    finding = member.finding(member.with_cfg(static, dynamicfile=path, dynamic=other), *ALL)
+    assert member.findings(member.with_cfg(static, dynamic=dynamic), *ALL) == []
+    other = dynamic.replace("100.12", "100.99")
+    finding = member.finding(member.with_cfg(static, dynamic=other), *ALL)
     assert finding.evidence.startswith(f"{path} has server.2=198.51.100.99")
     assert "reconfig" in finding.hint
-    missing = member.with_cfg(static, dynamicfile=path)
+    missing = member.with_cfg(static)
     assert member.finding(missing, *QUORUM).cause == "the dynamic file is missing"
 
 
 # data
 
 
-def file(name: str, size: int = 589, owner: str = "root", begin: str = "5a4b4c47", end: str = "0000000000") -> str:
-    return f"{name} {size} {owner} {begin} {end}"
+def file(
+    name: str, size: int = 589, owner: str = "root", begin: str = "5a4b4c47", end: str = "0000000000"
+) -> tuple[str, bytes, str]:
+    """Return the name, content and owner of a data file whose first and last bytes are given in hex."""
+    return name, (bytes.fromhex(begin).ljust(size - 5, b"x") + bytes.fromhex(end))[:size], owner
 
 
 SNAPSHOT = file("snapshot.0", begin="5a4b534e", end="000000012f")
@@ -271,7 +325,7 @@ SNAPSHOT = file("snapshot.0", begin="5a4b534e", end="000000012f")
 @pytest.mark.parametrize(
     ("values", "evidence"),
     [
-        ({"file": [file("log.1", 0, begin="-", end="-"), SNAPSHOT]}, "log.1 is empty"),
+        ({"file": [file("log.1", 0), SNAPSHOT]}, "log.1 is empty"),
         ({"file": [file("log.1", begin="67617262"), SNAPSHOT]}, "log.1 is not a transaction log"),
         ({"file": [file("snapshot.0", begin="5a4b534e")]}, "snapshot.0 is not a complete snapshot"),
         ({"file": [file("acceptedEpoch", 0), SNAPSHOT]}, "acceptedEpoch is empty"),
@@ -279,7 +333,7 @@ SNAPSHOT = file("snapshot.0", begin="5a4b534e", end="000000012f")
         ({"complaint": "No snapshot found, but there are log entries. x"}, "No snapshot found, but there are log"),
     ],
 )
-def test_damaged_data(member: Member, values: dict[str, str | list[str]], evidence: str) -> None:
+def test_damaged_data(member: Member, values: dict[str, Any], evidence: str) -> None:
     finding = member.finding(member.changed(**values), *QUORUM)
     assert finding.cause == "the data on disk are damaged"
     assert evidence in finding.evidence
@@ -292,12 +346,12 @@ def test_damaged_data(member: Member, values: dict[str, str | list[str]], eviden
 def test_standalone_servers_are_no_quorum_to_copy_data_from(member: Member) -> None:
     report = member.changed(complaint="java.io.IOException: CRC check failed")
     modes = dict.fromkeys(QUORUM, "standalone")
-    (finding,) = diagnose(member.site, {"node3": Output(report, "", 0)}, modes).of("node3")
+    (finding,) = diagnose(member.site, {"node3": report_of(member.site, report)}, modes, {}).of("node3")
     assert finding.hint.startswith("no quorum serves")
 
 
 def test_the_hint_moves_the_directory_with_the_damage(member: Member) -> None:
-    apart = {"txns": "/txns", "txns_at": "/txns"}
+    apart = {"txns": "/txns"}
     finding = member.finding(member.changed(file=SNAPSHOT, txnfile=file("log.1", 0), **apart), *QUORUM)
     assert finding.evidence == "log.1 is empty (in /txns/version-2)"
     assert ("mv /txns/version-2 " in finding.hint, member.data in finding.hint) == (True, False)
@@ -316,17 +370,19 @@ def test_one_intact_snapshot_is_enough(member: Member) -> None:
     [
         ({"nodata": "yes"}, "the data directory is missing", "does not exist"),
         ({"file": [SNAPSHOT, file("log.1", owner="zookeeper")]}, "data files have different owners", "root, zookeeper"),
-        ({"disk": "2048 /x"}, "the disk is full", "2 MB free"),
-        ({"inodes": "3 /x"}, "the disk is full", "3 inodes free"),
+        ({"disk": replace(DISK, available=2 << 20)}, "the disk is full", "2 MB free"),
+        ({"disk": replace(DISK, free_inodes=3)}, "the disk is full", "3 inodes free"),
     ],
 )
-def test_directories_and_disks(member: Member, values: dict[str, str | list[str]], cause: str, evidence: str) -> None:
-    finding = member.finding(member.changed(**values), *ALL)
+def test_directories_and_disks(member: Member, values: dict[str, Any], cause: str, evidence: str) -> None:
+    # the directories for data and logs are on the same disk
+    findings = member.findings(member.changed(**values), *ALL)
+    (finding,) = [finding for finding in findings if f"{member.root}/logs" not in finding.evidence]
     assert (finding.cause, evidence in finding.evidence) == (cause, True)
 
 
 def test_logs_and_snapshots_in_the_wrong_directory_are_found_without_a_log(member: Member) -> None:
-    report = member.changed(txns="/txns", txns_at="/txns")
+    report = member.changed(txns="/txns")
     finding = member.finding(report, *QUORUM)
     assert finding.cause == "transaction logs are in the snapshots' directory"
     assert f"log.100000001 in {member.data}/version-2" in finding.evidence
@@ -337,16 +393,14 @@ def test_logs_and_snapshots_in_the_wrong_directory_are_found_without_a_log(membe
 
 @pytest.fixture(scope="module")
 def complaints(tmp_path_factory: pytest.TempPathFactory) -> Mapping[str, list[str]]:
-    """The warnings that the probe finds in each recorded log, by case."""
-    script = COMPLAINTS
+    """The warnings in each recorded log, by case."""
+    found = {}
     for case in {path.stem for path in LOGS.iterdir()}:
         directory = tmp_path_factory.mktemp(case)
         for path in LOGS.glob(f"{case}.*"):
             shutil.copy(path, directory / f"zookeeper-root-server-node3{path.suffix}")
-        script += f"echo 'case={case}'; complaints {directory}\n"
-    output = subprocess.run(["sh", "-s"], input=script, text=True, capture_output=True, check=True).stdout
-    cases = (part.partition("\n") for part in output.split("case=")[1:])
-    return {case: [line.removeprefix("complaint=") for line in lines.splitlines()] for case, _, lines in cases}
+        found[case] = list(complaints_in(LocalHost("dash", directory).facts(), str(directory)))
+    return found
 
 
 @pytest.mark.parametrize(
@@ -405,11 +459,10 @@ def test_documented_log_lines(member: Member, line: str, cause: str) -> None:
     assert member.finding(member.changed(complaint=line), *QUORUM).cause == cause
 
 
-def test_the_probe_prints_warnings_since_the_last_start(tmp_path: Path) -> None:
+def test_the_complaints_are_the_warnings_since_the_last_start(tmp_path: Path) -> None:
     logs = recorded("zookeeper-3.8/logs/log-crc.log") + recorded("zookeeper-3.8/logs/bad-server-line.log")
     (tmp_path / "zookeeper-root-server-node3.log").write_text(logs)
-    script = f"{COMPLAINTS}complaints {tmp_path}\n"
-    output = subprocess.run(["sh", "-s"], input=script, text=True, capture_output=True, check=True).stdout
+    output = "\n".join(complaints_in(LocalHost("dash", tmp_path).facts(), str(tmp_path)))
     assert "CRC" not in output
     assert "Invalid config, exiting abnormally" in output
 
@@ -460,7 +513,7 @@ def clock(ahead: float, asked: float = 0.0, took: float = 0.2) -> Output:
 
 
 def wrong_clocks(**outputs: Output) -> dict[str, str]:
-    findings = diagnose(site(), outputs, dict.fromkeys(outputs, "follower"))
+    findings = diagnose(site(), {}, dict.fromkeys(outputs, "follower"), outputs)
     return {finding.subject: finding.evidence for finding in findings if finding.cause == "the clock is wrong"}
 
 
@@ -479,12 +532,23 @@ def test_late_answers_do_not_make_a_clock_wrong() -> None:
 
 
 def test_a_host_without_a_report_is_a_finding() -> None:
-    lost = Output(error=HostUnreachable("node1 cannot be reached: No route to host", "check the network"))
-    (finding,) = diagnose(site(), {"node1": lost}, {})
+    lost = Unknown("", HostUnreachable("node1 cannot be reached: No route to host", "check the network"))
+    (finding,) = diagnose(site(), {"node1": lost}, {}, {})
     assert (finding.subject, finding.hint) == ("node1", "check the network")
 
 
-# the probe
+def test_a_part_that_cannot_be_read_hides_no_other(member: Member) -> None:
+    causes = [finding.cause for finding in member.findings(member.changed(disk=Unknown("it hangs"), myid=[]), *QUORUM)]
+    assert causes == ["myid is missing", "a part of the member could not be read"]
+
+
+def test_a_member_whose_processes_are_unknown_is_not_called_stopped(member: Member) -> None:
+    host = member.report
+    host.given[CommandLines] = Unknown("it hangs")
+    assert member.finding(host, *QUORUM).evidence == "could not ask /proc: it hangs"
+
+
+# real files
 
 
 @pytest.fixture
@@ -493,7 +557,7 @@ def fresh(tmp_path: Path) -> Member:
 
 
 @pytest.mark.parametrize("shell", PRESENT)
-def test_the_probe_reads_files_however_they_are_written(fresh: Member, shell: str) -> None:
+def test_files_are_read_however_they_are_written(fresh: Member, shell: str) -> None:
     """The data directory is a link, members are in a dynamic file, transaction logs elsewhere."""
     (fresh.root / "link").symlink_to(fresh.data)
     (fresh.root / "txns/version-2").mkdir(parents=True)
@@ -507,29 +571,31 @@ def test_the_probe_reads_files_however_they_are_written(fresh: Member, shell: st
     (fresh.root / "conf/zookeeper-env.sh").write_text(
         "export JAVA_HOME=/usr/jdk64\n  export ZOO_LOG_DIR=/x\n#ZOOPIDFILE=/x\n"
     )
-    began = time.time()
-    output = Output(run(fresh.site, "bash" if "bash" in shell else shell), "", 0, sent=began, received=time.time())
-    findings = diagnose(fresh.site, {"node3": output}, dict.fromkeys(ALL, "follower"))
-    assert [(finding.cause, finding.evidence.partition(" (")[0]) for finding in findings] == [
+    report = fresh.read(shell)
+    findings = diagnose(fresh.site, {"node3": report}, dict.fromkeys(ALL, "follower"), {})
+    stale = "stale pid file: another process now has that pid"
+    assert stale in [finding.cause for finding in findings]
+    assert [(finding.cause, finding.evidence.partition(" (")[0]) for finding in findings if finding.cause != stale] == [
         (
             "ZooKeeper logs to another directory",
             f"{fresh.root}/conf/zookeeper-env.sh has ZOO_LOG_DIR=/x, expected {fresh.root}/logs",
         ),
         ("the data on disk are damaged", "log.5 is empty"),
     ]
-    assert "pidfile=1\n" in output.stdout
+    assert report.noted_pid == "1"
 
 
 @pytest.fixture
 def started(fresh: Member) -> Iterator[Callable[[str], str]]:
-    """Start a process that looks like a ZooKeeper with this zoo.cfg, and return the report."""
+    """Start a process that looks like a ZooKeeper with this zoo.cfg, and return the evidence of the findings."""
     processes = []
 
     def start(zoo_cfg: str) -> str:
         command = ["sh", "-c", "sleep 60; :", PROCESS, zoo_cfg]
         processes.append(subprocess.Popen(command, cwd=fresh.root, start_new_session=True))
         (fresh.root / "data/zookeeper_server.pid").write_text(str(processes[-1].pid))
-        return run(fresh.site)
+        findings = diagnose(fresh.site, {"node3": fresh.read()}, dict.fromkeys(ALL, "follower"), {})
+        return "\n".join(finding.evidence for finding in findings)
 
     yield start
     for process in processes:
@@ -537,9 +603,9 @@ def started(fresh: Member) -> Iterator[Callable[[str], str]]:
         process.wait()
 
 
-def test_the_probe_reads_with_which_zoo_cfg_a_process_runs(started: Callable[[str], str]) -> None:
-    assert "runswith=" not in started("conf/zoo.cfg")
-    assert " other.cfg\n" in started("other.cfg").partition("runswith=")[2]
+def test_the_report_shows_with_which_zoo_cfg_a_process_runs(started: Callable[[str], str]) -> None:
+    assert "was started with" not in started("conf/zoo.cfg")
+    assert "was started with other.cfg," in started("other.cfg")
 
 
 def test_a_command_in_a_hint_keeps_a_path_with_a_blank_whole(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,19 +13,23 @@ from pathlib import Path
 import pytest
 from fleet import Fleet
 from local_host import LocalHost, write_program
-from zookeeper_payloads import HADOOP, site, site_in
+from model_host import on_models
+from zookeeper_payloads import HADOOP, PID_FILE, ZOO_CFG, running_member, site, site_in
 
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.files import FileText
+from runbook.facts.processes import Process
 from runbook.remote import checks
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
-from runbook.remote.ssh.shell import question
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper import checks as zookeeper_checks
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import ServerStats, four_letter_word
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.running import RunningMember, refuse_split
 from runbook.services.zookeeper.steps import identity, service, settings
 
@@ -145,7 +149,7 @@ def test_a_lost_member_may_be_replaced_although_a_living_one_may_not() -> None:
 
 @pytest.fixture
 def process() -> Iterator[int]:
-    """The id of a process that the probes take for ZooKeeper."""
+    """The id of a process that the reader takes for ZooKeeper."""
     with subprocess.Popen([PROCESS], executable="sh", stdin=subprocess.PIPE) as running:
         yield running.pid
 
@@ -161,10 +165,7 @@ def test_the_backup_shows_the_list_with_which_a_process_started(host: LocalHost,
         backup.parent.mkdir(parents=True, exist_ok=True)
         backup.write_text(f"{HADOOP}server.4=old:2888:3888\n")
         os.utime(backup, (written, written))
-        script = question(RunningMember.probe(parameters))
-        return RunningMember.parse(
-            subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
-        )
+        return RunningMember.read(parameters, host.facts())
 
     assert len(probed(written=now + 5).in_force.voters) == 3, "an edit after the start was never in force"
     member = probed(written=now - 3600)
@@ -249,3 +250,17 @@ def test_a_needed_member_is_not_stopped(
     with pytest.raises(ApplyFailed):
         cluster.apply(step)
     assert cluster.calls.read_text() == "stop\n"
+
+
+@pytest.mark.parametrize("fact", [FileText(PID_FILE), FileText(ZOO_CFG), Process(7)], ids=str)
+def test_a_member_that_cannot_be_read_is_not_taken_for_stopped(fact: object, monkeypatch: pytest.MonkeyPatch) -> None:
+    unread = running_member()
+    unread.given[fact] = Unknown("Input/output error")
+    on_models(monkeypatch, lambda name: unread if name == "node3" else running_member())
+    monkeypatch.setattr(RunningMember, "as_reported", lambda member, *_: member)
+    answer(monkeypatch, serving("leader", 1), FOLLOWER, REFUSING)
+    guard = MemberGuard(site())
+    for outcome in (guard.can_spare("node3"), guard.may_run("node3", frozenset())):
+        assert (outcome.holds, "Input/output error" in outcome.text) == (False, True)
+    with pytest.raises(StepFailed, match="Input/output error"):
+        unread.plan(service(site()))

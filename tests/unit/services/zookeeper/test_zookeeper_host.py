@@ -6,43 +6,45 @@ import io
 import subprocess
 import tarfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
-from local_host import ME, PRESENT, LocalHost, encoded
-from zookeeper_payloads import HADOOP, site, site_in
+from local_host import ME, PRESENT, LocalHost
+from model_host import STARTED, ModelHost, on_models
+from zookeeper_payloads import HADOOP, ZOO_CFG, running_member, site, site_in
 
-from runbook.errors import ParameterError, StepFailed
+from runbook.errors import HostUnreachable, ParameterError, StepFailed
+from runbook.facts import FactUnknown, Unknown
+from runbook.facts.logs import LogEnd, LogLines
+from runbook.facts.units import Enablement
+from runbook.facts.users import DeniedPaths, UserName
 from runbook.hashing import sha256
-from runbook.operations.cluster_check.zookeeper import after_reboot
+from runbook.operations.cluster_check.zookeeper import after_reboot, starts_at_boot
 from runbook.operations.members.ensemble import require_reconfig
 from runbook.operations.members.transition import check_restarts
 from runbook.remote.engine.step import Change, Step
-from runbook.remote.hosts import Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
+from runbook.services.zookeeper import boot
 from runbook.services.zookeeper.boot import MemberUnit
+from runbook.services.zookeeper.chapter import ZooKeeper, _newest_log
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, foreign_settings
-from runbook.services.zookeeper.files import MemberFiles
+from runbook.services.zookeeper.files import MemberFiles, note_files, started_with
 from runbook.services.zookeeper.install import Installation, installation
-from runbook.services.zookeeper.process import UNIT_FILE
+from runbook.services.zookeeper.member import HostMember, boot_starters
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
 from runbook.services.zookeeper.running import RunningMember
 from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import Site, zookeeper_archive
 
-RUNS = "pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nunit=\njava=yes\nlaunch=read\nruns=java\n"
-"""A process that started at 4010."""
-OUTDATED = f"{RUNS}watched=4500 /etc/zookeeper/conf/zoo.cfg\n"
+WANTS = "/etc/systemd/system/multi-user.target.wants"
 ENV = "/etc/zookeeper/conf/zookeeper-env.sh"
 
 
-def change_of(step: Step, state: str, *pending: str) -> Change:
-    change = step.plan(state, frozenset(pending))
+def change_of(step: Step, host: ModelHost | LocalHost, *pending: str) -> Change:
+    change = host.plan(step, *pending)
     assert change is not None
     return change
-
-
-def file_state(content: str) -> str:
-    data = content.encode()
-    return f"kind=file\nmode=644\nsize={len(data)}\nsha256={sha256(data)}\ncontent={encoded(content)}\n"
 
 
 @pytest.fixture(params=PRESENT)
@@ -86,12 +88,15 @@ def test_other_archives_are_refused_on_this_machine(tmp_path: Path, names: tuple
 
 
 @pytest.mark.parametrize("conf", ["etc", "home/conf"])
-def test_the_archive_is_installed_once(host: LocalHost, tmp_path: Path, conf: str) -> None:
+def test_the_archive_is_installed_once(
+    host: LocalHost, tmp_path: Path, conf: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     parameters = with_archive(tmp_path, conf=conf)
     parameters.check_files()
     assert zookeeper_archive.version(tmp_path / "zk.tar.gz") == "3.8.4"
     step = Installation(parameters)
-    change = change_of(step, host.probe(step) + "java=yes\n")
+    monkeypatch.setattr("runbook.services.zookeeper.install.has_java", lambda *_: True)
+    change = change_of(step, host)
     assert change.observed == "3.8.4"
     (upload,) = change.uploads
     Path(upload.remote).parent.mkdir(parents=True)
@@ -127,42 +132,56 @@ def test_nothing_is_installed_over_another_installation(
 
 def test_nothing_is_installed_without_java(tmp_path: Path) -> None:
     with pytest.raises(StepFailed, match="Java is not installed"):
-        Installation(with_archive(tmp_path)).plan("installed=\nstaged=\n")
+        ModelHost().plan(Installation(with_archive(tmp_path)))
 
 
 # the user
 
 
 def test_a_restart_names_the_user_that_it_keeps() -> None:
-    assert change_of(service(site()), f"{OUTDATED}user=zk\n").summary == "restart (as user zk)"
-    assert service(site()).plan(f"{RUNS}user=zk\n") is None
+    assert change_of(service(site()), running_member(outdated=True, user="zk")).summary == "restart (as user zk)"
+    assert running_member(user="zk").plan(service(site())) is None
+
+
+def test_a_stopped_member_keeps_the_user_that_wrote_last() -> None:
+    host = ModelHost()
+    assert HostMember(site(), host.facts()).user == "root"
+    host.write(f"{site().zookeeper.log_dir}/zookeeper.out", "", owner="logger")
+    assert HostMember(site(), host.facts()).user == "logger"
+    host.write("/var/lib/zookeeper/version-2/log.1", "").write("/var/lib/zookeeper/version-2/log.2", "", 2, owner="zk")
+    assert HostMember(site(), host.facts()).user == "zk"
 
 
 def test_another_user_than_that_of_the_parameters_is_a_difference() -> None:
     step = service(site(user="zk"))
-    assert step.plan(f"{RUNS}user=zk\nrunning_user=zk\n") is None
-    assert change_of(step, f"{RUNS}user=zk\nrunning_user=root\n").diff == "-user: root\n+user: zk\n"
+    assert running_member(user="zk").plan(step) is None
+    assert change_of(step, running_member()).diff == "-user: root\n+user: zk\n"
     with pytest.raises(StepFailed, match=r"other\.service runs ZooKeeper as root"):
-        step.plan(f"{RUNS}user=zk\nrunning_user=root\nunit=other.service\n")
+        running_member(unit="other").plan(step)
 
 
 def test_a_member_is_not_stopped_if_its_user_could_not_start_it() -> None:
+    host, step = running_member(outdated=True, user="zk"), service(site(data_dir="/d", log_dir="/var/log"))
+    host.write("/d/version-2/log.1", "").mkdir("/var/log")
+    host.given[DeniedPaths] = lambda fact: tuple(path for path in fact.written if path != "/var/lib/zookeeper")
     with pytest.raises(StepFailed, match="no access") as refused:
-        service(site()).plan(f"{OUTDATED}user=zk\ndenied=/d/version-2\ndenied=/d/version-2/log.1\ndenied=/var/log\n")
+        host.plan(step)
     assert refused.value.hint == "chown -R zk /d/version-2 && chown zk /var/log"
+    host.given[UserName] = None
     with pytest.raises(StepFailed, match="useradd --system zk"):
-        service(site()).plan(f"{OUTDATED}user=zk\nnouser=zk\n")
+        host.plan(step)
 
 
 def test_the_user_keeps_its_files() -> None:
     _, paths = settings(site())
-    assert paths.plan("user=zk\npath=755 zk /var/lib/zookeeper\n") is None
+    host = running_member(user="zk")
+    assert host.mkdir("/var/lib/zookeeper", owner="zk").plan(paths) is None
     # without the group's right to write, it could not write its pid file
-    assert "+owner of /var/lib/zookeeper: zk" in change_of(paths, "user=zk\npath=775 root /var/lib/zookeeper\n").diff
+    assert "+owner of /var/lib/zookeeper: zk" in change_of(paths, host.mkdir("/var/lib/zookeeper", 0o775)).diff
     (myid,) = identity(site(), site().hosts[0])
-    state = file_state("1\n") + "owner=zk\ngroup=zk\nuid=9\ngid=9\n"
-    assert myid.plan(f"{state}directory_owner=zk\n") is None
-    assert change_of(myid, f"{state}directory_owner=root\n").summary == "set owner, group"
+    host.write("/var/lib/zookeeper/myid", "1\n", owner="zk", group="zk", uid=9, gid=9)
+    assert host.mkdir("/var/lib/zookeeper", owner="zk").plan(myid) is None
+    assert change_of(myid, host.mkdir("/var/lib/zookeeper")).summary == "set owner, group"
 
 
 def test_a_member_that_its_pid_file_does_not_name_is_not_stopped(host: LocalHost, tmp_path: Path) -> None:
@@ -174,11 +193,14 @@ def test_a_member_that_its_pid_file_does_not_name_is_not_stopped(host: LocalHost
         with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as java:
             assert java.stdout is not None
             java.stdout.readline()
-            member = RunningMember.parse(host.run(Piece("0", RunningMember.probe(parameters)))["0"].out)
+            member = RunningMember.read(parameters, host.facts())
             state = host.probe(service(parameters))
+            found = [str(process.pid) for process in HostMember(parameters, state.host).candidates]
+            script = f"{service(parameters).functions}member_processes\n"
+            assert host.run(Piece("0", script))["0"].out.split() == found, "scripts find the same process"
             java.kill()
         assert member.unnamed is unnamed
-    assert MemberFiles(state).user == ME
+    assert HostMember(parameters, state.host).user == ME
     with pytest.raises(StepFailed, match=f"echo {java.pid} > {tmp_path}/data/zookeeper_server.pid"):
         service(parameters).plan(state)
 
@@ -192,7 +214,7 @@ def test_a_pid_file_must_name_the_member_alone(host: LocalHost, tmp_path: Path, 
     with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as java:
         java.stdout.readline()
         (tmp_path / "data/zookeeper_server.pid").write_text(f"{java.pid}\n{further}")
-        member = RunningMember.parse(host.run(Piece("0", RunningMember.probe(parameters)))["0"].out)
+        member = RunningMember.read(parameters, host.facts())
     assert member.unnamed is unnamed
 
 
@@ -201,36 +223,73 @@ def test_a_pid_file_must_name_the_member_alone(host: LocalHost, tmp_path: Path, 
 
 def test_the_unit_has_the_user_of_the_member() -> None:
     step = MemberUnit(site())
-    content = (change_of(step, "kind=absent\nuser=zk\n").content or b"").decode()
+    content = (change_of(step, running_member(user="zk")).content or b"").decode()
     assert "\nUser=zk\n" in content
-    assert step.plan(f"{file_state(content)}user=zk\nstarter=zookeeper.service\n") is None
+    host = running_member(user="zk", unit="zookeeper").write(UNIT_FILE, content)
+    assert host.write(f"{WANTS}/zookeeper.service", content).plan(step) is None
 
 
-@pytest.mark.parametrize("state", [file_state("[Unit]\n"), "kind=absent\nstarter=/etc/rc.local\n"])
-def test_the_unit_does_not_compete_with_that_of_an_administrator(state: str) -> None:
+@pytest.mark.parametrize(("path", "text"), [(UNIT_FILE, "[Unit]\n"), ("/etc/rc.local", "zkServer.sh start\n")])
+def test_the_unit_does_not_compete_with_that_of_an_administrator(path: str, text: str) -> None:
     with pytest.raises(StepFailed, match="start_at_boot to false"):
-        MemberUnit(site()).plan(f"{state}user=root\n")
+        ModelHost().write(path, text, mode=0o755).plan(MemberUnit(site()))
 
 
 def test_the_unit_takes_over_once_it_exists() -> None:
-    step = service(site(start_at_boot=True))
-    assert step.plan(RUNS) is None
-    assert change_of(step, RUNS, UNIT_FILE).actions == ("stop", "start")
-    assert "+started by: zookeeper.service" in change_of(step, f"{RUNS}own_unit=yes\n").diff
-    assert step.plan(f"{RUNS}own_unit=yes\nunit=zookeeper.service\n") is None
+    step, host = service(site(start_at_boot=True)), running_member()
+    assert host.plan(step) is None
+    assert change_of(step, host, UNIT_FILE).actions == ("stop", "start")
+    assert "+started by: zookeeper.service" in change_of(step, host.write(UNIT_FILE, OWN_UNIT)).diff
+    assert running_member(unit="zookeeper").write(UNIT_FILE, OWN_UNIT).plan(step) is None
+    del host.files["/usr/bin/java"]
     with pytest.raises(StepFailed, match="would not find Java"):
-        step.plan(f"{RUNS.replace('java=yes', '')}own_unit=yes\n")
+        host.plan(step)
+
+
+def test_the_unit_is_enabled_and_disabled_once() -> None:
+    host = ModelHost()
+    assert (change_of(boot.enabled(), host).summary, host.plan(boot.disabled())) == ("run", None)
+    host.unit("zookeeper").given[Enablement] = "enabled"
+    assert (host.plan(boot.enabled()), change_of(boot.disabled(), host).summary) == (None, "run")
 
 
 @pytest.mark.parametrize(("unit", "restarted"), [("zk.service", "zk.service\n"), ("rc-local.service", "")])
 def test_rc_local_is_not_the_unit_of_a_member(host: LocalHost, unit: str, restarted: str) -> None:
     main_process = f"pid_of() {{ echo 7; }}; sed() {{ echo {unit}; }}; systemctl() {{ echo MainPID=7; }}\n"
     assert host.run(Piece("0", f"{service(site()).functions}{main_process}running_unit\n"))["0"].out == restarted
+    assert HostMember(site(), running_member(unit=unit.removesuffix(".service")).facts()).unit == restarted.strip()
+
+
+def test_a_unit_may_run_the_member_without_a_pid_file() -> None:
+    host = running_member(unit="zk")
+    del host.files["/var/lib/zookeeper/zookeeper_server.pid"]
+    assert RunningMember.read(site(), host.facts()).pid == "7"
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "mode", "starts"),
+    [
+        (f"{WANTS}/zk.service", "ExecStart=/opt/bin/zkServer.sh start", 0o644, True),
+        (f"{WANTS}/zk.service", "#ExecStart=/opt/bin/zkServer.sh start", 0o644, False),
+        (f"{WANTS}/zookeeper-server.service", "ExecStart=/opt/start", 0o644, True),
+        ("/etc/systemd/system/zk.service", "ExecStart=/opt/bin/zkServer.sh start", 0o644, False),
+        ("/etc/rc3.d/S80zookeeper-server", "", 0o755, True),
+        ("/etc/rc.local", "zookeeper-server start", 0o755, True),
+        ("/etc/rc.local", "zookeeper-server start", 0o644, False),
+        ("/var/spool/cron/zk", "@reboot zkServer.sh start", 0o600, True),
+        ("/etc/cron.d/zk", "@daily root zkServer.sh status", 0o644, False),
+    ],
+)
+def test_what_starts_a_member_at_boot(path: str, text: str, mode: int, starts: bool) -> None:
+    assert list(boot_starters(ModelHost().write(path, text, mode=mode).facts())) == ([path] if starts else [])
 
 
 def test_cluster_check_names_the_members_that_a_reboot_leaves_down() -> None:
-    outputs = {"node1": Output("zookeeper_starter=/etc/rc.local\n", status=0), "node2": Output(status=0)}
-    assert [finding.subject for finding in after_reboot(site(), outputs | {"node3": Output()})] == ["node2"]
+    hosts = {"node1": ModelHost().write("/etc/rc.local", "zkServer.sh start", mode=0o755), "node2": ModelHost()}
+    starts = {name: starts_at_boot(host.facts()) for name, host in hosts.items()}
+    lost, unread = (Unknown("", error) for error in (HostUnreachable("no route"), FactUnknown("find", "it hangs")))
+    assert [finding.subject for finding in after_reboot(site(), starts | {"node3": lost})] == ["node2"]
+    assert "could not determine" in [*after_reboot(site(), starts | {"node3": unread})][-1].cause
 
 
 # the admin server
@@ -242,54 +301,87 @@ def zoo_cfg_beside(roles: str) -> Step:
     return settings(parameters, parameters.hosts[0])[0]
 
 
+def with_jetty(settings: str = "") -> ModelHost:
+    return ModelHost().write(ZOO_CFG, HADOOP + settings).write(f"{site().zookeeper.home}/lib/jetty-server-9.jar", "")
+
+
 def test_the_admin_server_leaves_its_port_to_marathon() -> None:
-    step, state = zoo_cfg_beside(", mesos_master, marathon"), file_state(HADOOP)
-    assert change_of(step, f"{state}jetty=yes\n").content == f"{HADOOP}admin.enableServer=false\n".encode()
-    assert step.plan(state) is None, "3.4 has no admin server"
-    assert step.plan(f"{state}jetty=yes\nadmin=admin.enableServer=false\n") is None
-    assert step.plan(file_state(f"{HADOOP}admin.serverPort=9090\n") + "jetty=yes\n") is None
-    assert zoo_cfg_beside("").plan(f"{state}jetty=yes\n") is None
+    step = zoo_cfg_beside(", mesos_master, marathon")
+    assert change_of(step, with_jetty()).content == f"{HADOOP}admin.enableServer=false\n".encode()
+    assert ModelHost().write(ZOO_CFG, HADOOP).plan(step) is None, "3.4 has no admin server"
+    assert with_jetty().write(ENV, 'JVMFLAGS="-Dzookeeper.admin.enableServer=false"').plan(step) is None
+    assert with_jetty("admin.serverPort=9090\n").plan(step) is None
+    assert with_jetty().plan(zoo_cfg_beside("")) is None
     with pytest.raises(StepFailed, match=r"port 8080, which is marathon\.http_port"):
-        step.plan(file_state(f"{HADOOP}admin.enableServer=true\n") + "jetty=yes\n")
+        with_jetty("admin.enableServer=true\n").plan(step)
     assert foreign_settings(ZooCfg("admin.enableServer=false\n"), (), {}) == {}
 
 
 # files of administrators
 
 
-def evidence(state: str, *allowed: str) -> list[str]:
-    return [finding.evidence for finding in MemberFiles(state).findings("node1", allowed)]
+def evidence(host: ModelHost | LocalHost, *allowed: str, parameters: Site | None = None) -> list[str]:
+    files = MemberFiles.read(parameters or site(), host.facts())
+    return [finding.evidence for finding in files.findings("node1", allowed)]
 
 
 def test_a_changed_heap_is_named_even_after_a_restart_by_hand() -> None:
-    state = f"{RUNS}started_with=a 1000 ,-Xmx256m,-Xss1m, {ENV}\nread=b 4000 ,-Xmx64m,-Xss1m, {ENV}\n"
-    assert evidence(state) == [f"{ENV} was changed (was -Xmx256m, now -Xmx64m) after the runbook started it"]
-    assert evidence(state, "*.sh") == []
-    assert evidence(f"{RUNS}started_with=a 1000 , {ENV}\nread=a 4500 , {ENV}\n") == [], "it was only touched"
-    assert evidence(f"{RUNS}read=a 4000 , {ENV}\n") == [], "the runbook has never started it"
+    host = running_member().write(ENV, "JVMFLAGS='-Xmx64m -Xss1m'", STARTED - 10)
+    assert evidence(host) == [], "the runbook has never started it"
+    host.write(started_with(), f"started_with=a 1000 ,-Xmx256m,-Xss1m, {ENV}\n")
+    assert evidence(host) == [f"{ENV} was changed (was -Xmx256m, now -Xmx64m) after the runbook started it"]
+    assert evidence(host, "*.sh") == []
+    host.write(ENV, "a", STARTED + 100).write(started_with(), f"started_with={sha256(b'a')} 1000 , {ENV}\n")
+    assert evidence(host) == [], "it was only touched"
 
 
 def test_a_changed_file_restarts_nothing_and_a_restart_asks() -> None:
-    changed = f"read=b 4500 ,-Xmx64m, {ENV}\n"
-    assert len(evidence(RUNS + changed)) == 1
-    assert service(site()).plan(RUNS + changed) is None
-    change = change_of(service(site()), OUTDATED + changed)
+    current, outdated = (running_member(outdated=old).write(ENV, "JVMFLAGS=-Xmx64m", STARTED + 100) for old in (0, 1))
+    assert len(evidence(current)) == 1
+    assert current.plan(service(site())) is None
+    change = change_of(service(site()), outdated)
     assert (change.gate, "-Xmx64m" in change.consequence) == ("activate-foreign-flags", True)
-    assert change_of(service(site(allowed_settings=("zookeeper-env.sh",))), OUTDATED + changed).gate is None
+    assert change_of(service(site(allowed_settings=("zookeeper-env.sh",))), outdated).gate is None
 
 
-def test_the_probe_prints_options_but_no_passwords(host: LocalHost, tmp_path: Path) -> None:
-    parameters = site_in(tmp_path)
-    (tmp_path / "conf/java.env").write_text('# -Xmx1m\nJVMFLAGS="-Xmx2g -Dzookeeper.ssl.keyStore.password=hunter2"\n')
+def test_options_are_noted_and_shown_but_no_passwords(host: LocalHost, tmp_path: Path) -> None:
+    parameters, java_env = site_in(tmp_path), tmp_path / "conf/java.env"
+    java_env.write_text('# -Xmx1m\nJVMFLAGS="-Xmx2g -Dzookeeper.ssl.keyStore.password=hunter2"\n')
+    (tmp_path / "conf/zk_jaas.conf").write_text('user_bob="hunter2";\n')
     (tmp_path / "logs").chmod(0o777)
-    state = host.probe(service(parameters))
-    assert (f" ,-Xmx2g, {tmp_path}/conf/java.env" in state, "hunter2" in state) == (True, False)
-    assert evidence(state) == [f"{tmp_path}/logs has mode 777"]
+    host.run(Piece("0", service(parameters).functions + note_files(parameters)))
+    noted = Path(started_with()).read_text()
+    assert (f" ,-Xmx2g, {java_env}" in noted, "hunter2" in noted) == (True, False)
+    assert evidence(host, parameters=parameters) == [f"{tmp_path}/logs has mode 777"]
+    java_env.write_text('# -Xmx1m\nJVMFLAGS="-Xmx3g -Dzookeeper.ssl.keyStore.password=hunter3"\n')
+    changed = f"{java_env} was changed (was -Xmx2g, now -Xmx3g) after the runbook started it"
+    assert evidence(host, parameters=parameters)[0] == changed
 
 
 def test_a_foreign_owner_is_named() -> None:
-    state = "user=zk\naccess=755 zk /a\naccess=1777 root /b\naccess=755 nobody /c\n"
-    assert evidence(state) == ["/c belongs to nobody, and ZooKeeper runs as zk"]
+    host = running_member(user="zk").mkdir("/var/lib/zookeeper/version-2", owner="zk")
+    host.mkdir("/var/lib/zookeeper", 0o1777).mkdir("/c", owner="nobody")
+    assert evidence(host, parameters=site(log_dir="/c")) == ["/c belongs to nobody, and ZooKeeper runs as zk"]
+
+
+def test_foreign_settings_and_logs_show_no_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
+    host = running_member("-Dzookeeper.DigestAuthenticationProvider.superDigest=super:hunter2")
+    host.write(ZOO_CFG, f"{HADOOP}ssl.keyStore.password=hunter2\n").write(
+        f"{site().zookeeper.log_dir}/zookeeper.log", ""
+    )
+    host.given[LogEnd] = LogLines(("started", "ssl.keyStore.password=hunter2"))
+    on_models(monkeypatch, lambda name: host)
+    member = RunningMember.read(site(), host.facts())
+    with Hosts.of(site()) as hosts:
+        chapter = Mock(site=site(), _members=hosts, _running_members=lambda: {"node1": member})
+        chapter._foreign_files = lambda host: []
+        shown = (
+            repr(ZooKeeper._foreign(chapter))
+            + repr(member)
+            + repr(_newest_log(host.facts(), site().zookeeper.log_dir, 5))
+        )
+    assert all(text in shown for text in ("keyStore.password=***", "superDigest=***", "started\\n"))
+    assert "hunter2" not in shown
 
 
 # changes of members

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-import base64
-import os
 import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS
-from zookeeper_payloads import HADOOP, site, site_in
+from local_host import PRESENT, LocalHost
+from model_host import STARTED, ModelHost
+from zookeeper_payloads import HADOOP, ZOO_CFG, running_member, site, site_in
 
 from runbook.errors import ParameterError, StepFailed
-from runbook.hashing import sha256
+from runbook.facts.files import PathStatus, RealPath
+from runbook.facts.names import NameAddresses
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.zookeeper.config import ZooCfg, server_lines
+from runbook.services.zookeeper.member import ConfigFiles
 from runbook.services.zookeeper.steps import (
     RunningMember,
     RunningSettings,
@@ -43,20 +44,22 @@ server.3=198.51.100.13:2888:3888:participant;0.0.0.0:2181"""
 """Both files as in zookeeperReconfig.md of 3.5 and later."""
 
 
-def state(content: str | bytes, **more: str) -> str:
-    """The output of the probe for a zoo.cfg with this content."""
-    data = content.encode("latin-1") if isinstance(content, str) else content
-    values = {"kind": "file", "mode": "644", "owner": "root", "group": "root", "size": str(len(data))}
-    values |= {"sha256": sha256(data), "content": base64.b64encode(data).decode(), **more}
-    return "".join(f"{key}={value}\n" for key, value in values.items())
+DYNAMIC_FILE = "/etc/zookeeper/conf/zoo.cfg.dynamic.100000000"
 
 
-def dynamic(content: str) -> str:
-    return base64.b64encode(content.encode()).decode()
+def state(content: str | bytes, dynamic: str | None = None, places: dict[str, str] | None = None) -> str:
+    """The state of a host with this zoo.cfg and dynamic file. `places`: the real path of each directory."""
+    host = ModelHost().write(ZOO_CFG, content.encode("latin-1") if isinstance(content, str) else content)
+    if dynamic is not None:
+        host.write(DYNAMIC_FILE, dynamic)
+    host.given |= {NameAddresses: None, RealPath("/proc/self/cwd"): "/root"}
+    for path, real in (places or {}).items():
+        host.mkdir(path).given[RealPath(path)] = real
+    return host.state()
 
 
-def edited(content: str | bytes, *, members: int = 3, **more: str) -> str | None:
-    """Return the new content of a zoo.cfg; None if it stays unchanged. `more`: further facts that the probe prints."""
+def edited(content: str | bytes, *, members: int = 3, **more: object) -> str | None:
+    """Return the new content of a zoo.cfg; None if it stays unchanged. `more`: as for `state`."""
     step, _ = settings(site(members))
     change = step.plan(state(content, **more))
     if change is None:
@@ -78,24 +81,26 @@ def changed(change: Change | None) -> Change:
 def test_myid_is_in_the_data_directory() -> None:
     (step,) = identity(site(), site().having("zookeeper")[2])
     assert step.label == "file /var/lib/zookeeper/myid"
-    assert changed(step.plan("kind=absent\n")).content == b"3\n"
+    assert changed(step.plan(ModelHost().state())).content == b"3\n"
 
 
 def test_the_connection_file_lists_all_members() -> None:
-    change = changed(connection_file(site())[1].plan("kind=absent\n"))
+    change = changed(connection_file(site())[1].plan(ModelHost().state()))
     assert change.content == b"zk://198.51.100.11:2181,198.51.100.12:2181,198.51.100.13:2181/mesos\n"
 
 
 def test_only_root_and_zookeeper_may_write_its_files() -> None:
     _, step = settings(site())
-    assert step.plan("path=755 root /etc/zookeeper/conf\npath=755 zookeeper /var/lib/zookeeper\n") is None
-    change = changed(step.plan("path=666 zookeeper /etc/zookeeper/conf/zoo.cfg\npath=755 nobody /var/lib/zookeeper\n"))
+    host = ModelHost().mkdir("/etc/zookeeper/conf").mkdir("/var/lib/zookeeper", owner="zookeeper")
+    assert host.plan(step) is None
+    host.write(ZOO_CFG, "", mode=0o666, owner="zookeeper").mkdir("/var/lib/zookeeper", owner="nobody")
+    change = changed(host.plan(step))
     assert change.diff == (
         "-mode of /etc/zookeeper/conf/zoo.cfg: 666\n+mode of /etc/zookeeper/conf/zoo.cfg: 644\n"
         "-owner of /var/lib/zookeeper: nobody\n+owner of /var/lib/zookeeper: root\n"
     )
     for path in ("/etc/zookeeper/conf", "/etc/zookeeper/conf/zoo.cfg", "/var/lib/zookeeper"):
-        assert f" {path}" in step.probe()
+        assert PathStatus(path) in step.needed_facts
 
 
 # zoo.cfg
@@ -189,18 +194,18 @@ def test_another_data_directory_is_refused_with_a_usable_hint() -> None:
 
 def test_the_data_directory_may_be_a_link() -> None:
     content = HADOOP.replace("/var/lib/zookeeper", "/hadoop/zookeeper")
-    places = {"data": "/hadoop/zookeeper", "data_at": "/srv/zk", "desired_at": "/srv/zk"}
-    assert edited(content, **places) is None
+    places = {"/hadoop/zookeeper": "/srv/zk", "/var/lib/zookeeper": "/srv/zk"}
+    assert edited(content, places=places) is None
     with pytest.raises(StepFailed, match="dataDir=/hadoop/zookeeper, expected /var/lib/zookeeper"):
-        edited(content, **(places | {"desired_at": "/srv/other"}))
+        edited(content, places=places | {"/var/lib/zookeeper": "/srv/other"})
 
 
 def test_a_relative_data_directory_becomes_absolute() -> None:
     content = HADOOP.replace("/var/lib/zookeeper", "lib/zookeeper")
-    places = {"data": "lib/zookeeper", "data_at": "/var/lib/zookeeper", "desired_at": "/var/lib/zookeeper"}
-    assert edited(content, **places) == HADOOP
+    places = {"/root/lib/zookeeper": "/var/lib/zookeeper", "/var/lib/zookeeper": "/var/lib/zookeeper"}
+    assert edited(content, places=places) == HADOOP
     with pytest.raises(StepFailed, match=r"set zookeeper\.data_dir to /root/lib/zookeeper"):
-        edited(content, **(places | {"data_at": "/root/lib/zookeeper"}))
+        edited(content, places=places | {"/root/lib/zookeeper": "/root/lib/zookeeper"})
 
 
 # observers and groups
@@ -245,9 +250,9 @@ def test_groups_must_contain_the_members() -> None:
 
 def test_members_in_a_dynamic_file_are_not_written_to_zoo_cfg() -> None:
     observer = "\nserver.4=198.51.100.14:2888:3888:observer;0.0.0.0:2181"
-    assert edited(STATIC, dynamic=dynamic(DYNAMIC)) is None
-    assert edited(STATIC, dynamic=dynamic(DYNAMIC + observer)) is None
-    assert edited(STATIC.replace("syncLimit=5", "syncLimit=7"), dynamic=dynamic(DYNAMIC)) == STATIC
+    assert edited(STATIC, dynamic=DYNAMIC) is None
+    assert edited(STATIC, dynamic=DYNAMIC + observer) is None
+    assert edited(STATIC.replace("syncLimit=5", "syncLimit=7"), dynamic=DYNAMIC) == STATIC
 
 
 @pytest.mark.parametrize(
@@ -264,10 +269,10 @@ def test_members_in_a_dynamic_file_are_not_written_to_zoo_cfg() -> None:
 )
 def test_other_members_in_the_dynamic_file_are_refused(static: str, file: str | None, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
-        edited(static, **({} if file is None else {"dynamic": dynamic(file)}))
+        edited(static, dynamic=file)
 
 
-# the probe in real shells
+# real files
 
 
 def prepared(root: Path) -> tuple[Site, Settings]:
@@ -277,24 +282,21 @@ def prepared(root: Path) -> tuple[Site, Settings]:
     return parameters, step
 
 
-def run(script: str, directory: Path, shell: str = "dash") -> str:
-    environment = {**os.environ, "LC_ALL": "C"}
-    done = subprocess.run(
-        SHELLS[shell], input=script, text=True, capture_output=True, check=True, cwd=directory, env=environment
-    )
-    assert done.stderr == ""
-    return done.stdout
+@pytest.fixture(params=PRESENT)
+def local(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LocalHost:
+    """This machine, with a login that starts in the test's directory."""
+    monkeypatch.chdir(tmp_path)
+    return LocalHost(request.param, tmp_path / "state")
 
 
-@pytest.mark.parametrize("shell", PRESENT)
 @pytest.mark.parametrize("written", ["{root}/link", "{root}/conf/../data/", "./conf/../data"])
-def test_the_same_directory_is_recognised_in_any_notation(tmp_path: Path, written: str, shell: str) -> None:
+def test_the_same_directory_is_recognised_in_any_notation(tmp_path: Path, written: str, local: LocalHost) -> None:
     parameters, step = prepared(tmp_path)
     (tmp_path / "link").symlink_to(tmp_path / "data")
     value = written.format(root=tmp_path)
     lines = {**dict(step.values), "dataDir": value, **server_lines(parameters)}
     (tmp_path / "conf/zoo.cfg").write_text("".join(f"{key}={text}\n" for key, text in lines.items()))
-    change = step.plan(run(step.probe(), tmp_path, shell))
+    change = local.plan(step)
     if value.startswith("/"):
         assert change is None
     else:
@@ -306,20 +308,21 @@ def test_a_relative_directory_starts_where_zookeeper_was_started(tmp_path: Path)
     (tmp_path / "conf/zoo.cfg").write_text("dataDir=data\n")
     with subprocess.Popen(["sleep", "60"], cwd=tmp_path) as zookeeper:
         (tmp_path / "data/zookeeper_server.pid").write_text(str(zookeeper.pid))
-        output = run(step.probe(), Path("/"))
+        files = ConfigFiles(LocalHost("dash", tmp_path / "state").facts(), step.path, step.pid_file)
+        resolved = files.resolved("data", step.data_dir)
         zookeeper.kill()
-    assert f"data_at={tmp_path}/data\ndesired_at={tmp_path}/data\n" in output
+    assert resolved == [f"{tmp_path}/data"] * 2
 
 
-def test_the_probes_read_the_dynamic_file(tmp_path: Path) -> None:
+def test_step_and_guard_read_the_dynamic_file(tmp_path: Path, local: LocalHost) -> None:
     parameters, step = prepared(tmp_path)
     static = STATIC.replace("/var/lib/zookeeper", str(tmp_path / "data"))
     (tmp_path / "conf/zoo.cfg").write_text(static.replace("/etc/zookeeper/conf", "conf"))  # relative
     with pytest.raises(StepFailed, match="which cannot be read"):
-        step.plan(run(step.probe(), tmp_path))
+        local.plan(step)
     (tmp_path / "conf/zoo.cfg.dynamic.100000000").write_text(DYNAMIC)
-    assert step.plan(run(step.probe(), tmp_path)) is None
-    member = RunningMember.parse(run(RunningMember.probe(parameters), tmp_path))
+    assert local.plan(step) is None
+    member = RunningMember.read(parameters, local.facts())
     assert member.pid == ""
     assert set(member.config.servers) == {"server.1", "server.2", "server.3"}
 
@@ -327,32 +330,35 @@ def test_the_probes_read_the_dynamic_file(tmp_path: Path) -> None:
 # the daemon
 
 
-RUNS = "launch=read\nruns=java\n"
-RUNS += "pid=7\nticks=1000\nhertz=100\nuptime=1000\nnow=5000.0\nwatched={} /etc/zookeeper/conf/zoo.cfg\n"
-"""A process that started at 4010."""
+def runs(written: float, dynamic: float | None = None) -> str:
+    """The state of a member whose zoo.cfg, and dynamic file, were written so many seconds after its start."""
+    host = running_member().write(ZOO_CFG, HADOOP if dynamic is None else STATIC, STARTED + written)
+    if dynamic is not None:
+        host.write(DYNAMIC_FILE, DYNAMIC, STARTED + dynamic)
+    return host.state()
 
 
 def test_a_member_restarts_if_it_is_older_than_its_settings() -> None:
     step = service(site())
     assert step.restart_if_newer == ("/etc/zookeeper/conf/zoo.cfg", "/var/lib/zookeeper/myid")
-    assert step.plan(RUNS.format("4000.0")) is None
-    assert changed(step.plan(RUNS.format("4011.0"))).actions == ("stop", "start")
+    assert step.plan(runs(-10)) is None
+    assert changed(step.plan(runs(1))).actions == ("stop", "start")
 
 
 def test_a_member_restarts_if_it_runs_with_other_settings() -> None:
     differences = {"syncLimit": ("7", "5")}
-    change = changed(service(site(), RunningSettings("7", differences)).plan(RUNS.format("1000.0")))
+    change = changed(service(site(), RunningSettings("7", differences)).plan(runs(-3010)))
     assert (change.actions, change.diff) == (("stop", "start"), before_after(differences))
-    assert service(site(), RunningSettings("7", {})).plan(RUNS.format("1000.0")) is None
+    assert service(site(), RunningSettings("7", {})).plan(runs(-3010)) is None
     restarted_since = RunningSettings("6", differences)
-    assert service(site(), restarted_since).plan(RUNS.format("1000.0")) is None
+    assert service(site(), restarted_since).plan(runs(-3010)) is None
 
 
 def test_a_zoo_cfg_that_zookeeper_wrote_is_no_reason_to_restart() -> None:
     """QuorumPeerConfig.editStaticConfig writes zoo.cfg right after the dynamic file, some time after the start."""
-    written = RUNS.format("4500.9") + "dynamic_changed=4500.5\n"
+    written = runs(100.9, dynamic=100.5)
     assert service(site()).plan(written) is None
-    assert service(site()).plan(RUNS.format("4700.0") + "dynamic_changed=4500.5\n") is not None
+    assert service(site()).plan(runs(300, dynamic=100.5)) is not None
     assert service(site()).plan(written, frozenset({"/etc/zookeeper/conf/zoo.cfg"})) is not None
 
 
@@ -408,3 +414,11 @@ def test_members_that_could_elect_a_second_leader_are_refused(members: list[Runn
 @pytest.mark.parametrize("members", HARMLESS.values(), ids=HARMLESS)
 def test_members_whose_majorities_overlap_are_accepted(members: list[RunningMember]) -> None:
     refuse_split(site(len(members)), by_host(members))
+
+
+def test_members_that_cannot_be_read_may_have_another_list() -> None:
+    unread = RunningMember("", "", ZooCfg(""), problem="could not ask /proc")
+    refuse_split(site(), by_host([MEMBER, MEMBER, unread]))
+    for members in ([MEMBER, unread, unread], [NEW, NEW, unread]):
+        with pytest.raises(StepFailed, match="node3: could not ask /proc"):
+            refuse_split(site(), by_host(members))

@@ -1,0 +1,50 @@
+"""Users and their access, the addresses of names, and the ends of files, on this machine and in broken outputs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from given_facts import printing
+from local_host import ME, PRESENT, LocalHost
+
+from runbook.facts import Found, HostFacts, Missing, Unknown
+from runbook.facts.fact import AnyFact, Fetched
+from runbook.facts.files import FileEnds
+from runbook.facts.names import NameAddresses, resolved_names
+from runbook.facts.users import DeniedPaths, UserName, reader_name
+
+
+@pytest.fixture(params=PRESENT)
+def facts(request: pytest.FixtureRequest, tmp_path: Path) -> HostFacts:
+    return LocalHost(request.param, tmp_path).facts()
+
+
+def test_a_user_exists_or_is_missing(facts: HostFacts) -> None:
+    assert (facts[UserName("0")], facts[UserName("no-such-user")]) == (Found("root"), Missing())
+    assert reader_name(facts) == ME
+
+
+def test_the_denied_paths_are_named(facts: HostFacts, tmp_path: Path) -> None:
+    absent = f"{tmp_path}/no such file"
+    assert facts[DeniedPaths("", (str(tmp_path), absent), ("/etc/passwd",))] == Found((absent,))
+    assert isinstance(facts[DeniedPaths("no-such-user", ("/",))], Unknown)
+
+
+def test_only_names_are_resolved(facts: HostFacts) -> None:
+    assert resolved_names(facts, ["localhost", "192.0.2.1", "-x"]) == {"localhost": ("127.0.0.1",)}
+
+
+def test_the_ends_of_files(facts: HostFacts, tmp_path: Path) -> None:
+    contents = {"empty": b"", "short one": b"a\n", "long": b"\n\0" + bytes(range(20)) + b"\n"}
+    for name, content in contents.items():
+        (tmp_path / name).write_bytes(content)
+    asked = [FileEnds(f"{tmp_path}/{name}") for name in (*contents, "absent")]
+    assert facts.existing(asked) == [(content[:8], content[-8:]) for content in contents.values()]
+    assert isinstance(facts[FileEnds(str(tmp_path))], Unknown)
+
+
+@pytest.mark.parametrize("fact", [UserName("zk"), DeniedPaths("zk", ("/a",)), NameAddresses("a"), FileEnds("/a")])
+@pytest.mark.parametrize("printed", [Fetched(0), Fetched(0, "babble\n"), Fetched(1), Fetched(2, "", "it failed")])
+def test_output_that_proves_nothing_is_unknown(fact: AnyFact, printed: Fetched) -> None:
+    assert isinstance(printing({type(fact): printed})[fact], Unknown)
