@@ -15,6 +15,7 @@ from typing import Any, Self, TypeVar
 
 from runbook.facts.daemons import ProcessSearch
 from runbook.facts.fact import AnyFact, Fact, FactAnswer, Fetched, Found, Missing, Unknown
+from runbook.facts.files import text_of
 from runbook.facts.host import HostFacts
 from runbook.facts.processes import ProcessDetails
 from runbook.secrets import mask
@@ -36,9 +37,26 @@ IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {NOT_INSTALLED}; exit; 
 
 
 UNIT = "docker"
+SETTINGS = "/etc/docker/daemon.json"
 DAEMON_NAMES = "dockerd?(-current|-latest)?"
 DAEMON_WORD = "daemon|(.*/)?dockerd(-current|-latest)?"
 """The argument that tells the daemon from a client: up to 1.11 both are the program `docker`."""
+
+
+DaemonOption = tuple[str, str]
+"""The long name of an option, and its value."""
+
+LONG_OPTIONS = {
+    "-b": "--bridge",
+    "-D": "--debug",
+    "-g": "--data-root",
+    "-G": "--group",
+    "-H": "--host",
+    "-insecure-registry": "--insecure-registry",
+    "-l": "--log-level",
+    "-s": "--storage-driver",
+    "--graph": "--data-root",
+}
 
 
 def docker_daemon(host: HostFacts) -> ProcessDetails | None:
@@ -47,6 +65,40 @@ def docker_daemon(host: HostFacts) -> ProcessDetails | None:
     If the unit's main process is a wrapper without a daemon below it, that wrapper is returned.
     """
     return ProcessSearch(host, UNIT, DAEMON_NAMES, DAEMON_WORD).process()
+
+
+def daemon_options(arguments: Sequence[str], prefixes: tuple[str, ...] = ("-",)) -> list[DaemonOption]:
+    """Return the options of the daemon's command in one spelling. One without a value has the value `true`.
+
+    `prefixes`: what an option may begin with.
+    """
+    words = [word for word in arguments[1:] if word != "daemon"]
+    options = []
+    for word, following in zip(words, [*words[1:], "-"], strict=False):
+        if not word.startswith(prefixes):
+            continue
+        name, equals, value = word.partition("=")
+        if not equals:
+            value = "true" if following.startswith("-") else following
+        options.append((LONG_OPTIONS.get(name, name), value))
+    return options
+
+
+def daemon_json(host: HostFacts) -> dict[str, Any]:
+    """Return the object in daemon.json; empty if the file is missing or has none. Raises FactUnknown."""
+    try:
+        content = json.loads((text_of(host, SETTINGS) or "").removeprefix("\ufeff"))
+    except ValueError:
+        return {}
+    return content if isinstance(content, dict) else {}
+
+
+def is_switched_on(host: HostFacts, name: str) -> bool:
+    """Return whether the daemon's command or daemon.json turns on a switch like `live-restore`. Raises FactUnknown."""
+    daemon = docker_daemon(host)
+    if daemon is not None and (f"--{name}", "true") in daemon_options(daemon.arguments):
+        return True
+    return daemon_json(host).get(name) is True
 
 
 class DockerFact(Fact[T]):
@@ -68,10 +120,14 @@ class DockerFact(Fact[T]):
 
 @dataclass(frozen=True)
 class DockerReport:
-    """What `docker info` prints: the first value of each label, and the warnings. A proxy's URL may have a password."""
+    """What `docker info` prints: the first value of each label, and the warnings. A proxy's URL may have a password.
+
+    `insecure_registries`: None if they are not reported, as before 1.12.
+    """
 
     values: Mapping[str, str] = field(repr=False)
     warnings: tuple[str, ...] = ()
+    insecure_registries: tuple[str, ...] | None = None
 
     @property
     def version(self) -> str:
@@ -99,7 +155,12 @@ class DockerInfo(DockerFact[DockerReport]):
         if not values.get("Server Version"):
             return _refusal(asked, values)
         warnings = re.findall(r"(?m)^WARNING: (.*?)\s*$", f"{fetched.out}\n{fetched.err}")
-        return dict.fromkeys(asked, Found(DockerReport(values, tuple(warnings))))
+        return dict.fromkeys(asked, Found(DockerReport(values, tuple(warnings), _insecure_registries(fetched.out))))
+
+
+def _insecure_registries(report: str) -> tuple[str, ...] | None:
+    match = re.search(r"(?m)^( *)Insecure Registries:\n((?:\1 +\S+$\n?)*)", report)
+    return tuple(match[2].split()) if match else None
 
 
 def _refusal(asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:

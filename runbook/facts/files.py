@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import ClassVar, Self, TypeVar
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, Unknown
+from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.host import HostFacts
 from runbook.facts.paths import FILE_SYSTEM, LAST, FoundPaths, errors_of, find_script, is_gone
 from runbook.facts.paths import HostFile as HostFile
@@ -203,3 +203,28 @@ for path; do restorecon -n -v "$path"; echo "status=$?"; done"""
             elif status == "0":
                 answers[fact] = Missing()
         return answers
+
+
+@dataclass(frozen=True)
+class DirectoryLabels(SingleFact[Mapping[str, str]]):
+    """The SELinux labels of a directory and of its visible entries, by path; `?` for none. Missing without SELinux."""
+
+    path: str
+
+    program = "SELinux"
+    script = """\
+command -v getenforce >/dev/null || { echo Disabled; exit; }
+mode=$(getenforce) || exit
+echo "$mode"
+[ "$mode" != Disabled ] || exit 0
+for path in "$1" "$1"/*; do [ ! -e "$path" ] || echo "$(stat -c %C "$path") $path"; done"""
+
+    def read(self, fetched: Fetched) -> Mapping[str, str] | Missing:
+        mode, *lines = fetched.out.splitlines()
+        if mode == "Disabled":
+            return Missing()
+        labels = {path: label for label, path in (line.split(" ", 1) for line in lines)}
+        is_valid = all(label == "?" or label.count(":") >= 2 for label in labels.values())
+        if mode not in ("Enforcing", "Permissive") or not is_valid:
+            raise ValueError("no mode or label is shown")
+        return labels

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Self
 
 from runbook.facts.docker import IF_INSTALLED, DockerFact, inspected_objects
-from runbook.facts.fact import FactAnswer, Fetched
+from runbook.facts.fact import FactAnswer, Fetched, Found
 
 
 @dataclass(frozen=True)
@@ -20,6 +20,11 @@ class ImageDetails:
     def id(self) -> str:
         """Its whole id."""
         return str(self.inspected["Id"])
+
+    @property
+    def digests(self) -> tuple[str, ...]:
+        """Its `RepoDigests`, each as `NAME@sha256:…`."""
+        return tuple(self.inspected.get("RepoDigests") or ())
 
     @property
     def config(self) -> Mapping[str, Any]:
@@ -38,3 +43,40 @@ class InspectedImage(DockerFact[ImageDetails]):
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ImageDetails]]:
         return inspected_objects(asked, fetched, ImageDetails)
+
+
+@dataclass(frozen=True)
+class ListedImage:
+    """A row of `docker images`. A part of `tag`, or `digest`, may be `<none>`. The last two are texts for people."""
+
+    id: str
+    tag: str
+    digest: str
+    size: str
+    created: str
+
+
+@dataclass(frozen=True)
+class ListedImages(DockerFact[tuple[ListedImage, ...]]):
+    """The images, once for each tag. Before 1.13, an image with a digest has a further row without the tag."""
+
+    # `table` prints a heading, which tells a host without images from a client that printed nothing.
+    script = (
+        f"{IF_INSTALLED}exec docker images --no-trunc --digests --format "
+        "'table {{.ID}}|{{.Repository}}:{{.Tag}}|{{.Digest}}|{{.Size}}|{{.CreatedSince}}'"
+    )
+    seconds = 60
+
+    @classmethod
+    def parse_installed(
+        cls, asked: Sequence[Self], fetched: Fetched
+    ) -> Mapping[Self, FactAnswer[tuple[ListedImage, ...]]]:
+        heading, *rows = fetched.out.strip().split("\n")
+        if fetched.status or not heading.startswith("IMAGE ID"):
+            return {}
+        return dict.fromkeys(asked, Found(tuple(map(_listed, rows))))
+
+
+def _listed(row: str) -> ListedImage:
+    image_id, tag, digest, size, created = row.split("|")
+    return ListedImage(image_id, tag, digest, size, created)

@@ -13,21 +13,25 @@ import json
 import re
 import tarfile
 import zlib
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook.errors import StepFailed
+from runbook.facts import Found, HostFacts, Missing, Unknown
+from runbook.facts.docker import DockerInfo, docker_daemon
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileDigest
+from runbook.facts.images import InspectedImage
 from runbook.hashing import file_sha256, sha256
 from runbook.paths import cached_until_modified
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
 from runbook.remote.modes import Mode, Status
-from runbook.remote.queries import Queries, Query
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.ssh.shell import Facts, facts, quote, shared_value
+from runbook.remote.ssh.shell import quote, shared_value
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
@@ -43,20 +47,19 @@ message={shared_value("timeout 30 docker version 2>&1 >/dev/null")} || {{
 NO_DOCKER = "echo 'Docker does not answer on this host: chapter 5 installs and starts it' >&2; exit 1\n"
 """The script of a change that needs Docker on a host where it does not answer."""
 
-_IDENTITY = "{{.Id}} {{json .RepoDigests}}"
-# If all images exist, Docker prints a line for each, in order. Otherwise each probe runs its own query.
-_IMAGES = Query(
-    f"shown=$(timeout 10 docker inspect --type image -f '{_IDENTITY}' \"$@\") || return\n"
-    r"""printf '%s\n' "$shown" | for tag; do read -r image && printf '%s  %s\n' "$image" "$tag"; done"""
-)
 
+def once_docker_answers(action: str, host: HostFacts, diff: str) -> Change | None:
+    """Return the change that a plan shows if Docker is not installed or is stopped, or None if it answers.
 
-def once_docker_answers(action: str, present: Facts, diff: str) -> Change | None:
-    """Return the change that a plan shows if Docker does not answer, or None if it does."""
-    if "silent" not in present:
-        return None
-    may_have_it = present["silent"] != "it is not installed"
-    return Change(f"{action}, once Docker answers ({present['silent']})", diff, uncertain=may_have_it)
+    Raises FactUnknown if it runs but does not answer.
+    """
+    match host[DockerInfo()]:
+        case Missing():
+            return Change(f"{action}, once Docker answers (it is not installed)", diff)
+        case Unknown(cause) if docker_daemon(host) is None:
+            return Change(f"{action}, once Docker answers ({cause})", diff, uncertain=True)
+    host.need(DockerInfo())
+    return None
 
 
 def archived_id(file: Path, tag: str) -> str | None:
@@ -169,8 +172,12 @@ class Image(Step):
         return artifact_path(self.sha256, self.file.name)
 
     @property
-    def queries(self) -> Queries:
-        return ((_IMAGES, self.tag),)
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (InspectedImage(self.tag),)
+
+    def exists_on(self, host: HostFacts) -> bool:
+        """Return whether a host is known to have an image with this tag."""
+        return isinstance(host[InspectedImage(self.tag)], Found)
 
     @property
     def _other_tags(self) -> list[str]:
@@ -182,49 +189,31 @@ class Image(Step):
         except StepFailed:
             return []  # `plan` reports it
 
-    def _probe_others(self) -> str:
-        """Return the sh text that prints the images of `_other_tags`, unless this image is loaded already."""
-        if not (tags := self._other_tags):
-            return ""
-        desired = archived_id(self.file, self.tag) or ""
-        return (
-            f'[ "${{image%% *}}" = {quote(desired)} ] || for tag in {" ".join(map(quote, tags))}; do\n'
-            f"  other=$(docker inspect --type image -f '{_IDENTITY}' \"$tag\" 2>/dev/null) || other=\n"
-            '  printf \'%s=%s\\n\' "$tag" "$other"\ndone\n'
-        )
-
-    def probe(self) -> str:
-        remote = quote(self._remote)
-        return (
-            f'image=${{{_IMAGES.variable(self.tag)}-}}\nif [ -z "$image" ]; then\n{ASK_DOCKER}'
-            f"image=$(docker inspect --type image -f '{_IDENTITY}' {quote(self.tag)} 2>/dev/null) || image=\nfi\n"
-            "printf 'image=%s\\n' \"$image\"\n"
-            f"{self._probe_others()}"
-            f"s=$(sha256sum 2>/dev/null < {remote}) || s=\n"
-            f'if [ "${{s%% *}}" = {self.sha256} ]; then echo staged=yes; else echo staged=no; fi\n'
-        )
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        host = host_of(state)
         if self.without_archive:
-            return self._plan_by_tag(facts(state))
-        present, images = facts(state), archived(self.file)
+            return self._plan_by_tag(host)
+        images = archived(self.file)
         desired = images.get(familiar(self.tag))
         if desired is None:
             raise StepFailed(
                 f"{self.file.name} does not contain {self.tag}; it has {', '.join(images) or 'no image with a tag'}",
                 "save the image under this tag (as `runbook images save` does), or correct the parameters",
             )
-        if later := once_docker_answers(f"load {self.file.name}", present, f"+{self.tag}: {desired}\n"):
+        if later := self._later(host, f"+{self.tag}: {desired}\n"):
             return later
-        current, _, digests = present["image"].partition(" ")
-        if current and (current == desired or by_tag_only(current, digests)):
+        image = host.value(InspectedImage(self.tag))
+        current = image.id if image else ""
+        if image and (current == desired or by_tag_only(current, " ".join(image.digests))):
             return None
         if current and self.irreplaceable:
             raise StepFailed(
                 f"{self.tag} is another image on this host than in {self.file.name}: {self.irreplaceable}",
                 "save the new image under a tag that begins with its version, and set that tag in the parameters",
             )
-        uploads = () if present["staged"] == "yes" else (Upload(self.file, self.sha256, self._remote),)
+        host.load([FileDigest(self._remote), *map(InspectedImage, self._other_tags)])
+        is_staged = host[FileDigest(self._remote)] == Found(self.sha256)  # an upload replaces whatever else is there
+        uploads = () if is_staged else (Upload(self.file, self.sha256, self._remote),)
         summary = f"{'upload and load' if uploads else 'load'} {self.file.name}"
         if current:
             summary += ", in place of another image of this tag"
@@ -233,14 +222,24 @@ class Image(Step):
         diff = before_after({self.tag: (current or "no such image", desired)})
         change = Change(summary, diff, actions=("load",), uploads=uploads)
         replaced = [familiar(self.tag)] if current else []
-        replaced += [tag for tag in self._other_tags if present.get(tag, "").partition(" ")[0] not in ("", images[tag])]
+        for tag in self._other_tags:
+            other = host.value(InspectedImage(tag))
+            if other is not None and other.id != images[tag]:
+                replaced.append(tag)
         return self.guard(change, replaced) if self.guard and replaced else change
 
-    def _plan_by_tag(self, present: Facts) -> Change | None:
-        action, diff = f"load {self.file.name}", before_after({self.tag: ("no such image", "present")})
-        if later := once_docker_answers(action, present, diff):
+    def _plan_by_tag(self, host: HostFacts) -> Change | None:
+        diff = before_after({self.tag: ("no such image", "present")})
+        if later := self._later(host, diff):
             return later
-        return None if present["image"] else Change(f"{action}, once it is on this machine", diff)
+        if host.value(InspectedImage(self.tag)) is not None:
+            return None
+        return Change(f"load {self.file.name}, once it is on this machine", diff)
+
+    def _later(self, host: HostFacts, diff: str) -> Change | None:
+        if self.exists_on(host):
+            return None
+        return once_docker_answers(f"load {self.file.name}", host, diff)
 
     def script(self, change: Change) -> str:
         if not change.actions:
@@ -292,14 +291,16 @@ def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[Step]]) 
                 needed.setdefault(step, []).append(host.name)
     if {image.sha256 for image in needed} != {UNKNOWN_SHA256}:
         return False
-    outputs = (output for image, names in needed.items() for output in hosts.only(*names).run(image.probe()).values())
-    return all(output.ok and facts(output.stdout).get("image") for output in outputs)
+    answers = (
+        answer for image, names in needed.items() for answer in hosts.only(*names).examine(image.exists_on).values()
+    )
+    return all(answer is True for answer in answers)
 
 
 def by_tag_only(image_id: str, digests: str) -> bool:
     """Return whether the id of an image is the digest of a manifest, as in containerd's image store.
 
-    Such an id cannot be compared with an archive. `digests` is the JSON of the image's RepoDigests; it contains the id
+    Such an id cannot be compared with an archive. `digests` are the image's RepoDigests; they contain the id
     only in that store.
     """
     return f"@{image_id}" in digests

@@ -10,27 +10,19 @@ calls container_file_t from 7.4 on, with the old name as an alias.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.facts.docker import is_switched_on
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import DirectoryLabels
 from runbook.remote.diff import ABSENT, Differences
-from runbook.remote.engine.step import Change, StateStep
-from runbook.remote.probes import HOST_PROCESSES, values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.engine.step import Change, StateStep, host_of
+from runbook.remote.ssh.shell import quote
 
 TYPE = "svirt_sandbox_file_t"
 """The SELinux type that every container may write to, whatever its categories."""
 TYPES = frozenset({TYPE, "container_file_t"})
-
-_PROBE = """\
-p={path}; selinux=no
-if command -v getenforce >/dev/null 2>&1 && [ "$(getenforce)" != Disabled ]; then
-  if [ -n "$(host_processes '--selinux-enabled(=true)?$')" ] ||
-    grep -q '"selinux-enabled"[[:space:]]*:[[:space:]]*true' {settings} 2>/dev/null; then selinux=yes; fi
-fi
-echo "selinux=$selinux"
-[ $selinux = no ] || for f in "$p" "$p"/*; do [ ! -e "$f" ] || echo "label=$(stat -c %C "$f") $f"; done
-"""
-_SETTINGS = "/etc/docker/daemon.json"
 
 
 @dataclass(frozen=True)
@@ -52,16 +44,17 @@ class ContainerDirectory(StateStep):
         # A file that is written gets the default label of its directory.
         return frozenset({self.path, *self.files})
 
-    def probe(self) -> str:
-        return HOST_PROCESSES + _PROBE.format(path=quote(self.path), settings=_SETTINGS)
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (DirectoryLabels(self.path),)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        if facts(state)["selinux"] == "no":
+        host = host_of(state)
+        labels = host.value(DirectoryLabels(self.path))
+        if labels is None or not is_switched_on(host, "selinux-enabled"):
             return {}
-        labels = [line.split(" ", 1) for line in values(state, "label")]
-        types = {self.path: ABSENT} | {
-            path: context.split(":")[2] if ":" in context else context for context, path in labels
-        }
+        types = {self.path: ABSENT}
+        types |= {path: label.split(":")[2] if ":" in label else label for path, label in labels.items()}
         return {path: (kind, kind if kind in TYPES else TYPE) for path, kind in types.items()}
 
     def summary(self, differences: Differences) -> str:

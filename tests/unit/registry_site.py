@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import base64
-import json
 from pathlib import Path
 from typing import Any
 
-from local_host import encoded
-
-from runbook.remote.hosts import Output
 from runbook.site import Site
 
 ADDRESS = "198.51.100.11:8600"
@@ -44,48 +40,6 @@ def site(registry: str = "", images: str = "", directory: Path | None = None) ->
         f'  registry: {{tag: "registry:2.3.0", file: registry.tar, sha256: "{ZERO}"}}\n{images}'
     )
     return Site.parse(text, (directory or Path()) / "test.yml")
-
-
-def docker_output(
-    files: dict[str, str] | None = None,
-    *,
-    environment: dict[str, str] | None = None,
-    settings: str | None = None,
-    command: str = "/usr/bin/dockerd -H fd://",
-    version: str = "20.10.24+dfsg1",
-    reported: tuple[str, ...] | None = (),
-    ca: str = "",
-    live: bool = False,
-    containers: tuple[str, ...] = (),
-    pid: int = 77,
-) -> Output:
-    """The output of a host with a running Docker, for `Trust.read`: its unit files, and what the daemon reports."""
-    lines = ["LoadState=loaded", "ActiveState=active", f"MainPID={pid}"]
-    lines += [f"unit={encoded(text)} {path}" for path, text in (files or {PACKAGED: UNIT}).items()]
-    lines += [f"environment={encoded(text)} {path}" for path, text in (environment or {}).items()]
-    lines += [f"settings={encoded(settings)}"] if settings is not None else []
-    lines += [f"ca={ca}"] if ca else []
-    lines += [f"arguments={encoded(command.replace(' ', chr(0)) + chr(0))}", f"version={version}"]
-    lines += [f"registries={registry_config(reported)}" if reported is not None else "registries="]
-    lines += [f"live={str(live).lower()}", *(f"container={container}" for container in containers)]
-    return Output("\n".join(lines), "", 0)
-
-
-def registry_config(insecure: tuple[str, ...]) -> str:
-    """RegistryConfig as `docker info` of 20.10.24 prints it (recorded), with these insecure registries."""
-    named = {
-        name: {"Name": name, "Mirrors": [], "Secure": False, "Official": False} for name in insecure if "/" not in name
-    }
-    hub = {"docker.io": {"Name": "docker.io", "Mirrors": [], "Secure": True, "Official": True}}
-    return json.dumps(
-        {
-            "AllowNondistributableArtifactsCIDRs": [],
-            "AllowNondistributableArtifactsHostnames": [],
-            "InsecureRegistryCIDRs": [*(name for name in insecure if "/" in name), "127.0.0.0/8"],
-            "IndexConfigs": {**named, **hub},
-            "Mirrors": [],
-        }
-    )
 
 
 def inspected(name: str, port: int, container_port: int, environment: dict[str, str], **state: Any) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.docker.client import DaemonState, daemon_states
+from runbook.services.docker.client import UNKNOWN_POLICY, DaemonState, daemon_states
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited
 from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
@@ -33,8 +33,8 @@ from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.wording import plural
 
-RETURNING = frozenset({"always", "unless-stopped"})
-"""The restart policies with which a running container starts again after a restart of Docker."""
+RETURNING = frozenset({"always", "unless-stopped", UNKNOWN_POLICY})
+"""The restart policies with which a running container starts again, or may, after a restart of Docker."""
 TIME = re.compile(r"^\d\d:\d\d:\d\d$", re.MULTILINE)
 """A line that the document's container prints: it runs `date -u +%T`."""
 

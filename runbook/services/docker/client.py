@@ -1,4 +1,4 @@
-"""Read-only queries of Docker on each host, over SSH with `docker` and `systemctl`.
+"""The state of Docker on each host: its daemon, its containers and their logs.
 
 Mesos names its containers mesos-SLAVE_ID.CONTAINER_ID, as the document's `docker ps` shows (5.3). The id of a
 container's Marathon task is in its variable MESOS_TASK_ID.
@@ -9,40 +9,42 @@ Variables'; Mesos, src/docker/docker.hpp (DOCKER_NAME_PREFIX).
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Self
 
 import pandas as pd
 
-from runbook.facts import FactAnswer, Found, HostFacts, Missing, Unknown
-from runbook.facts.containers import ListedContainer, running_containers
-from runbook.facts.docker import DockerInfo, DockerReport
+from runbook.facts import FactAnswer, FactUnknown, Found, HostFacts, Missing, Unknown
+from runbook.facts.containers import (
+    ContainerLog,
+    InspectedContainer,
+    ListedContainer,
+    RunningContainers,
+    running_containers,
+)
+from runbook.facts.docker import SETTINGS as SETTINGS
+from runbook.facts.docker import UNIT, DockerInfo, DockerReport, is_switched_on
+from runbook.facts.files import FileText
+from runbook.facts.logs import LogLines
 from runbook.facts.processes import TASK_ID
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import INSPECT_EACH, values
-from runbook.remote.ssh.shell import decoded, facts, quote
+from runbook.facts.system import Clock
+from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
-from runbook.services.docker.workload import READ_AWAITED, Awaited
+from runbook.services.docker.workload import AWAITED, Awaited
 from runbook.services.docker.workload import RunningContainer as RunningContainer
 from runbook.steps.containers import TASK_PREFIX
 
-SETTINGS = "/etc/docker/daemon.json"
 STEADY = 10
 """Seconds after which a container counts as started: one that crashes again and again is running most of the time.
 
 Docker's own limit; source: 'Start containers automatically' of its documentation.
 """
 NOT_INSTALLED = "not installed"
-REQUIRE_DOCKER = f"command -v docker >/dev/null 2>&1 || {{ echo '{NOT_INSTALLED}' >&2; exit 1; }}\n"
-"""The sh text that ends a query with an error on a host without Docker."""
-
-
-def failure(output: Output) -> str:
-    """Return why a query failed on a host: the error of the connection, or the last line of stderr."""
-    return output.error.message if output.error else mask(output.stderr.strip()).rpartition("\n")[2] or "no answer"
+UNKNOWN_POLICY = "unknown"
+"""The restart policy of a container that cannot be inspected, unless it is a task of Mesos, which has none."""
 
 
 def problem_of(answer: Missing | Unknown) -> str:
@@ -72,26 +74,45 @@ class DaemonState:
     awaited: Awaited | None = field(default=None, kw_only=True)
 
     @classmethod
-    def read(cls, output: Output) -> Self:
-        """Read the output of PROBE."""
-        return cls(**cls._fields(output.stdout)) if output.ok else cls(problem=failure(output))
+    def of(cls, host: HostFacts) -> Self:
+        """Read a host. Raises FactUnknown; if only Docker does not answer, the result has a `problem` instead."""
+        host.load([Unit(UNIT), FileText(AWAITED)])
+        unit = host.value(Unit(UNIT)) or NO_UNIT
+        state = cls(unit.load == "loaded", unit.main_pid or None, awaited=Awaited.of(host))
+        if unit.active not in ("active", "reloading"):
+            return state
+        try:
+            return state._with_answers(host)
+        except FactUnknown as error:
+            return replace(state, problem=error.cause)
 
-    @classmethod
-    def _fields(cls, text: str) -> dict[str, Any]:
-        fields = facts(text)
-        if reported := fields.get("live"):  # from Docker 1.13 on; daemon.json may have changed since dockerd read it
+    def _with_answers(self, host: HostFacts) -> Self:
+        host.load([DockerInfo(), RunningContainers(), Clock()])
+        report = host.need(DockerInfo())
+        if reported := report.values.get("Live Restore Enabled"):  # daemon.json may have changed since dockerd read it
             live_restore = reported == "true"
         else:
-            live_restore = "--live-restore" in arguments_of(fields) or settings_of(fields).get("live-restore") is True
-        return {
-            "installed": fields.get("LoadState") == "loaded",
-            "pid": int(fields.get("MainPID", "0") or 0) or None,
-            "version": fields.get("version", ""),
-            "live_restore": live_restore,
-            "containers": tuple(map(RunningContainer.read, values(text, "container"))),
-            "unsteady": frozenset(_unsteady(text)),
-            "awaited": Awaited.read(text),
-        }
+            live_restore = is_switched_on(host, "live-restore")
+        inspections = {row: InspectedContainer(row.id) for row in host.need(RunningContainers())}
+        host.load(inspections.values())
+        containers, unsteady = [], set()
+        for row, inspection in inspections.items():
+            match host[inspection]:
+                case Found(container):
+                    containers.append(RunningContainer.of(container))
+                    if not _is_steady(container.inspected["State"], host.need(Clock()).now):
+                        unsteady.add(container.name)
+                case Unknown():
+                    policy = "no" if row.name.startswith(TASK_PREFIX) else UNKNOWN_POLICY
+                    containers.append(RunningContainer(row.name, policy, row.image))
+                    unsteady.add(row.name)
+        return replace(
+            self,
+            version=report.version,
+            live_restore=live_restore,
+            containers=tuple(containers),
+            unsteady=frozenset(unsteady),
+        )
 
     @property
     def stopped(self) -> tuple[RunningContainer, ...]:
@@ -101,55 +122,17 @@ class DaemonState:
         return tuple(container for container in self.containers if container.name.startswith(TASK_PREFIX))
 
 
-def _unsteady(text: str) -> Iterator[str]:
-    for name, restarting, started in map(str.split, values(text, "started")):
-        seconds = int(facts(text)["clock"]) - datetime.fromisoformat(started).timestamp()
-        if restarting == "true" or abs(seconds) < STEADY:
-            yield name.removeprefix("/")
+def _is_steady(state: Mapping[str, Any], now: float) -> bool:
+    seconds = now - datetime.fromisoformat(state["StartedAt"]).timestamp()
+    return not state["Restarting"] and abs(seconds) >= STEADY
 
 
 def daemon_states(hosts: Hosts) -> dict[str, DaemonState]:
     """Return the state of the daemon of each host. Raises nothing: a host that does not answer has a `problem`."""
-    return {host: DaemonState.read(output) for host, output in hosts.run(PROBE).items()}
-
-
-# Only a running daemon is queried: with socket activation by systemd, a query would start a stopped one.
-PROBE = f"""\
-{INSPECT_EACH}unit=$(systemctl show -p LoadState,ActiveState,MainPID docker 2>/dev/null) || unit=LoadState=not-found
-printf '%s\\n' "$unit"
-content() {{ base64 -w 0 < "$1" 2>/dev/null; }}
-[ ! -f {SETTINGS} ] || echo "settings=$(content {SETTINGS})"
-case $unit in (*ActiveState=active*)
-  pid=$(printf '%s\\n' "$unit" | sed -n 's/^MainPID=//p')
-  echo "arguments=$(content "/proc/$pid/cmdline")"
-  echo "version=$(docker version -f '{{{{.Server.Version}}}}' 2>/dev/null)"
-  echo "live=$(docker info -f '{{{{.LiveRestoreEnabled}}}}' 2>/dev/null)"
-  inspect_each 'container={{{{.Name}}}} {{{{.HostConfig.RestartPolicy.Name}}}} {{{{.Config.Image}}}}
-started={{{{.Name}}}} {{{{.State.Restarting}}}} {{{{.State.StartedAt}}}}' $(docker ps -q --no-trunc 2>/dev/null)
-  echo "clock=$(date +%s)"
-esac
-{READ_AWAITED}:
-"""
-"""The sh text whose output `DaemonState.read` reads; appended sh text may use `$unit` and the function `content`."""
-
-
-def arguments_of(fields: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the command line of the running daemon, from the facts that PROBE printed."""
-    return tuple(decoded(fields.get("arguments", "")).split("\0"))
-
-
-def settings_of(fields: Mapping[str, str]) -> dict[str, Any]:
-    """Return the object in daemon.json, from the facts that PROBE printed; empty if there is none."""
-    return json_object(decoded(fields.get("settings", "")))
-
-
-def json_object(text: str) -> dict[str, Any]:
-    """Return the JSON object in `text`, with or without a byte order mark; empty if there is none."""
-    try:
-        content = json.loads(text.removeprefix("\ufeff"))
-    except ValueError:
-        return {}
-    return content if isinstance(content, dict) else {}
+    return {
+        host: DaemonState(problem=str(state)) if isinstance(state, Unknown) else state
+        for host, state in hosts.examine(DaemonState.of).items()
+    }
 
 
 # docker info
@@ -243,26 +226,28 @@ def problems(answers: Mapping[str, HostContainers | Missing | Unknown]) -> dict[
 
 # docker logs
 
-_LOGS = """\
-command -v docker >/dev/null 2>&1 || exit 0
-for id in $(timeout 30 docker ps -q --no-trunc); do
-  case {ids} in (*"$id"*) ;; (*) continue;; esac
-  echo "log=$id $(timeout 30 docker logs --tail {lines} "$id" 2>&1 | tail -c 65536 | base64 -w 0)"
-done
-"""
-
 
 def last_lines(hosts: Hosts, running: pd.DataFrame, lines: int = 5) -> pd.DataFrame:
     """Return the last `lines` lines that each container in `running` (rows of `containers`) printed.
 
     Logs of other containers are not read.
     """
-    script = _LOGS.format(lines=lines, ids=quote(" ".join(running["id"])))
-    logs = {}
-    for output in hosts.only(*running["host"]).run(script).values():
-        for line in values(output.stdout, "log"):
-            container_id, _, text = line.partition(" ")
-            logs[container_id] = mask(decoded(text)).rstrip("\n")
+
+    def read(host: HostFacts) -> dict[str, str]:
+        facts = [ContainerLog(container_id, lines) for container_id in running["id"][running["host"] == host.name]]
+        host.load(facts)
+        return {fact.id: _log_text(host[fact]) for fact in facts}
+
+    logs: dict[str, str] = {}
+    for answer in hosts.only(*running["host"]).examine(read).values():
+        if not isinstance(answer, Unknown):
+            logs |= answer
     shown = running[["host", "task", "id"]].reset_index(drop=True)
     shown["last lines"] = pd.array([logs.get(container_id, "") for container_id in shown["id"]], dtype="string")
     return shown.assign(id=shown["id"].str[:12])
+
+
+def _log_text(answer: FactAnswer[LogLines]) -> str:
+    if isinstance(answer, Found):
+        return mask("\n".join(answer.value.lines))
+    return str(answer) if isinstance(answer, Unknown) else ""

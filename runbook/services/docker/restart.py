@@ -9,48 +9,28 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Any
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, LONG_OPTIONS, UNIT, DaemonOption, daemon_options
+from runbook.facts.files import PathStatus
+from runbook.facts.packages import ChangedFiles
 from runbook.remote.engine.step import Change
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts
 from runbook.services.common.daemon.flags import ACTIVATE, DROP
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.settings import PROBE as SETTINGS_PROBE
 from runbook.services.docker.settings import DaemonSettings
 from runbook.services.versions.routes import Hop
 from runbook.services.versions.table import VersionRange
 
-_PROGRAM = "dockerd?(-current|-latest)?"
-QUERY = LaunchQuery("docker", _PROGRAM, "daemon|(.*/)?dockerd(-current|-latest)?", f".*/s?bin/{_PROGRAM}")
+QUERY = LaunchQuery(UNIT, DAEMON_NAMES, DAEMON_WORD, f".*/s?bin/{DAEMON_NAMES}")
 
-PROBE = SETTINGS_PROBE
-"""The sh text whose output `DockerRestart.read` reads."""
-
-PACKAGE_PROBE = r"""
-rpm -V --nodeps "${docker_rpm%% *}" 2>/dev/null | sed -n 's,^..5[^ ]*  *\(/.*/docker[.]service\)$,edited_unit=\1,p'
-[ ! -f /etc/systemd/system/docker.socket ] || echo own_socket=yes
-"""
-"""What `DockerRestart.upgrade_notes` needs besides. It follows `docker_probe`."""
-
-Option = tuple[str, str]
-"""The long name of an option, and its value."""
-
-_LONG = {
-    "-b": "--bridge",
-    "-D": "--debug",
-    "-g": "--data-root",
-    "-G": "--group",
-    "-H": "--host",
-    "-l": "--log-level",
-    "-s": "--storage-driver",
-    "--graph": "--data-root",
-}
+_OWN_SOCKET = "/etc/systemd/system/docker.socket"
 _VITAL = re.compile("--(data-root|storage-driver|storage-opt|userns-remap|bridge|bip|fixed-cidr|config-file)")
 """The options that decide where images and containers lie, and which addresses containers get."""
 _VARIABLES = r"(?i:(https?|no)_proxy)|DOCKER_(TMPDIR|DRIVER|RAMDISK|CERT_PATH)"
@@ -63,20 +43,24 @@ _REMOVED = (("daemon", (17, 6), "dockerd"), ("-g", (23,), "--data-root"), ("--gr
 class DockerRestart:
     """The running Docker and its next start."""
 
-    state: str
+    host: HostFacts
     launch: Launch
-    settings: DaemonSettings
 
     @classmethod
-    def read(cls, state: str) -> DockerRestart:
-        """Read the output of PROBE."""
-        return cls(state, QUERY.read(state), DaemonSettings.read(state))
+    def of(cls, host: HostFacts) -> DockerRestart:
+        """Read a host. If that fails, `launch` has a problem. The methods raise FactUnknown for further facts."""
+        return cls(host, QUERY.read(host))
+
+    @cached_property
+    def settings(self) -> DaemonSettings:
+        """daemon.json, compared with the running daemon."""
+        return DaemonSettings.of(self.host)
 
     @property
     def is_read(self) -> bool:
         """Whether the process of the daemon itself was found, and not only a wrapper."""
         process = self.launch.process
-        return process is not None and bool(re.fullmatch(f"(.*/)?{_PROGRAM}", process.arguments[0]))
+        return process is not None and bool(re.fullmatch(f"(.*/)?{DAEMON_NAMES}", process.arguments[0]))
 
     def next_value(self, option: str) -> str | None:
         """Return the value that the command of the next start or daemon.json is known to give an option, or None."""
@@ -149,9 +133,10 @@ class DockerRestart:
     def rewriting(self, drop_in: str, change: Change, given_up: Callable[[str], bool]) -> Change:
         """Like `guarded`, if `drop_in` is first made to repeat the unit's command, which may have been edited since."""
         change = self.guarded(change, given_up)
-        if change.after_crash or drop_in not in values(self.state, "launch_dropin"):
+        if change.after_crash or drop_in not in self.launch.unit_files:
             return change
-        bare = self.read(self.state.replace(f"launch_dropin={drop_in}\n", ""))
+        bare = DockerRestart(self.host, replace(QUERY, without=drop_in).read(self.host))
+        bare.launch.require_known()
         dropped = bare._dropped(given_up)
         if vital := [option for option in (*dropped, *bare._gained()) if _VITAL.fullmatch(option[0])]:
             raise StepFailed(
@@ -160,7 +145,7 @@ class DockerRestart:
             )
         return change.with_gate(DROP, f"the unit no longer has {_text(dropped)}") if dropped else change
 
-    def _dropped(self, given_up: Callable[[str], bool]) -> list[Option]:
+    def _dropped(self, given_up: Callable[[str], bool]) -> list[DaemonOption]:
         return [
             (name, value)
             for name, value in _options(self.launch.process.arguments if self.launch.process else ())
@@ -168,7 +153,7 @@ class DockerRestart:
         ]
 
     @property
-    def _upcoming(self) -> list[Option]:
+    def _upcoming(self) -> list[DaemonOption]:
         return _options(self.launch.next_start.arguments) if self.launch.next_start else []
 
     def _keeps(self, name: str, value: str) -> bool:
@@ -178,35 +163,38 @@ class DockerRestart:
         candidates: list[str | None] = [other for key, other in upcoming if key == name]
         return any(self.launch.keeps(value, other) for other in (*candidates, None))
 
-    def _gained(self) -> list[Option]:
-        reported = facts("\n".join(values(self.state, "daemon_uses")))
+    def _gained(self) -> list[DaemonOption]:
+        reported = self.settings.reported
         current = [
             *_options(self.launch.process.arguments if self.launch.process else ()),
             ("--storage-driver", reported.get("Storage Driver")),
             ("--data-root", reported.get("Docker Root Dir")),
         ]
-        return [
+        gained = [
             option
             for option in self._upcoming
             if option not in current and not _is_packaged(option)
             if not (UNKNOWN in "".join(option) and self.launch.unchanged)
         ]
+        if dict(gained).keys() & {"--storage-driver", "--data-root"}:  # Docker may have chosen the same by itself
+            self.settings.require_answer()
+        return gained
 
-    def upgrade_notes(self, hop: Hop, renamed: bool) -> list[str]:
-        """Return what another package does to the unit. `renamed`: whether that package has another name.
+    def upgrade_notes(self, hop: Hop, package: str, renamed: bool) -> list[str]:
+        """Return what another package does to the unit of the installed `package`. `renamed`: their names differ.
 
         Raises StepFailed if Docker would lose options, or would not start.
         """
         self.launch.require_known()
         if (start := self.launch.next_start) is None:
             return []
-        present = facts(self.state)
-        unit = present.get("launch_fragment", "")
+        unit = next((path for path in self.launch.unit_files if path.endswith(".service")), "")
         is_replaced = unit.startswith(("/usr/lib/", "/lib/"))
-        texts = {path: self.launch.files.get(path, "") for path in (unit, *values(self.state, "launch_dropin"))}
+        texts = {path: self.launch.files.get(path, "") for path in (unit, *self.launch.unit_files)}
         staying = "\n".join(text for path, text in texts.items() if path != unit or not is_replaced)
         keeps_command = bool(re.search(r"(?m)^\s*ExecStart\s*=", staying))
-        if hop.desired in _WITHOUT_SOCKET and hop.current not in _WITHOUT_SOCKET and "own_socket" not in present:
+        loses_socket = hop.desired in _WITHOUT_SOCKET and hop.current not in _WITHOUT_SOCKET
+        if loses_socket and self.host.value(PathStatus(_OWN_SOCKET)) is None:
             if keeps_command and ("--host", "fd://") in self._upcoming:
                 raise StepFailed(
                     f"{hop}: {start.place} has -H fd://, but the new package has no docker.socket",
@@ -225,7 +213,11 @@ class DockerRestart:
                 message = f"{hop}: the new version does not start with `{word}`"
                 hint = f"use {successor} in {start.place} or {SETTINGS}; if Docker lacks it, take a smaller hop first"
                 raise StepFailed(message, hint)
-        if not is_replaced or not (renamed or "edited_unit" in present):
+        if not is_replaced:
+            return []
+        changed = self.host.value(ChangedFiles(package)) or ()
+        is_edited = any("5" in file.flags and file.path.endswith("/docker.service") for file in changed)
+        if not (renamed or is_edited):
             return []
         options = [] if keeps_command else [option for option in self._upcoming if not _is_packaged(option)]
         lost = [_text(options)] if options else []
@@ -238,38 +230,32 @@ class DockerRestart:
                 f"{hop}: the package replaces {unit}, and Docker would lose {', '.join(lost)}",
                 f"move the options from there to {SETTINGS}, and the variables to a drop-in; then run this again",
             )
-        return [f"the package replaces {unit}, which was edited"] if "edited_unit" in present else []
+        return [f"the package replaces {unit}, which was edited"] if is_edited else []
 
 
-def _options(arguments: Sequence[str]) -> list[Option]:
-    """Return the options of Docker's command in one spelling."""
-    words = [word for word in arguments[1:] if word != "daemon"]
-    options = []
-    for word, following in zip(words, [*words[1:], "-"], strict=False):
-        name, equals, value = word.partition("=")
-        if word.startswith(("-", UNKNOWN)):
-            value = value if equals else "true" if following.startswith("-") else following
-            options.append((_LONG.get(name, name), value))
-    return options
+def _options(arguments: Sequence[str]) -> list[DaemonOption]:
+    return daemon_options(arguments, ("-", UNKNOWN))
 
 
-def _is_packaged(option: Option) -> bool:
+def _is_packaged(option: DaemonOption) -> bool:
     return option == ("--host", "fd://") or option[0] == "--containerd"
 
 
-def _of_file(content: Mapping[str, Any]) -> Iterator[Option]:
+def _of_file(content: Mapping[str, Any]) -> Iterator[DaemonOption]:
     """Yield the options that the settings of daemon.json stand for. Most lists have the plural as their key."""
     for key, value in content.items():
         items = value if isinstance(value, list) else [value]
         if isinstance(value, dict):
             items = [f"{name}={item}" for name, item in value.items()]
         for name in (f"--{key}", f"--{re.sub('ies$', 'y', key).removesuffix('s')}"):
-            yield from ((_LONG.get(name, name), item if isinstance(item, str) else json.dumps(item)) for item in items)
+            yield from (
+                (LONG_OPTIONS.get(name, name), item if isinstance(item, str) else json.dumps(item)) for item in items
+            )
 
 
 def _command(arguments: Sequence[str]) -> str:
     return shown(" ".join(word for word in arguments[1:] if word != "daemon"))
 
 
-def _text(options: Sequence[Option]) -> str:
+def _text(options: Sequence[DaemonOption]) -> str:
     return " ".join(f"{name}={shown(value)}" for name, value in options)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from runbook.remote.engine.step import Change, check_name
-from runbook.remote.ssh.shell import facts
+from runbook.remote.engine.step import Change, check_name, host_of
 from runbook.site import HostParameters, Site
 from runbook.steps.images import Image, familiar
 
@@ -18,7 +17,7 @@ class UndeclaredImage(Image):
         check_name(self.tag, "an image")  # `latest` is accepted: an app ran it
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return None if facts(state).get("image") else super().plan(state, pending)
+        return None if self.exists_on(host_of(state)) else super().plan(state, pending)
 
 
 def undeclared_images(site: Site, host: HostParameters) -> tuple[Image, ...]:

@@ -9,15 +9,20 @@ Sources: dockerd's reference, 'Daemon configuration file'; the output of `docker
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import Any
 
 from runbook.errors import StepFailed
+from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.docker import UNIT, DockerInfo, daemon_options, docker_daemon
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, RealPath, text_of
+from runbook.facts.lines import facts
+from runbook.facts.units import Unit
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change
-from runbook.remote.probes import DOCKER_INFO, unit_properties, values
-from runbook.remote.ssh.shell import decoded, facts
+from runbook.remote.engine.step import Change, host_of
 from runbook.services.common.daemon.flags import ACTIVATE
 from runbook.services.docker.client import SETTINGS
 from runbook.steps.units import ReportOnlyStep
@@ -32,22 +37,7 @@ _REPORTED = {
 }
 """The settings that `docker info` reports, with its names for them."""
 _ACCOUNTED = frozenset({*_REPORTED, "graph", "insecure-registries"})
-
-# Only a running daemon is queried: with socket activation by systemd, a query would start a stopped one.
-PROBE = rf"""
-configured_root=
-if [ -f {SETTINGS} ]; then
-  echo "daemon_json=$(base64 -w 0 < {SETTINGS})"
-  configured_root=$(sed -nE 's/.*"(data-root|graph)"[[:space:]]*:[[:space:]]*"([^"]+)".*/\2/p' {SETTINGS})
-fi
-echo "daemon_root=$(readlink -m "${{configured_root:-/var/lib/docker}}")"
-{unit_properties("docker", daemon="MainPID")}
-if [ "${{daemon:-0}}" != 0 ] && [ -r "/proc/$daemon/cmdline" ]; then
-  echo "daemon_command=$(base64 -w 0 < "/proc/$daemon/cmdline")"
-  {DOCKER_INFO} | sed -nE 's/^ ?({"|".join(_REPORTED.values())}): /daemon_uses=\1=/p'
-fi
-"""
-"""The sh text whose output `DaemonSettings.read` reads."""
+_DEFAULT_ROOT = "/var/lib/docker"
 
 
 @dataclass(frozen=True)
@@ -58,40 +48,60 @@ class DaemonSettings:
     unreported: the names of the other settings in the file. Their values may be secret.
     invalid: why Docker cannot read the file.
     content: all settings of the file.
+    reported: the values of `docker info`, by label. silence: why the running daemon did not report them.
     """
 
     waiting: dict[str, tuple[str, str]]
     unreported: tuple[str, ...] = ()
     invalid: str = ""
     content: dict[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    reported: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    silence: str = ""
 
     @classmethod
-    def read(cls, state: str) -> DaemonSettings:
-        """Read the output of PROBE."""
-        present = facts(state)
-        program, *words = decoded(present.get("daemon_command", "")).split("\0")
-        flags = {word.partition("=")[0] for word in words}
-        if "--config-file" in flags:
-            return cls({})
+    def of(cls, host: HostFacts) -> DaemonSettings:
+        """Read a host. Raises FactUnknown, unless only Docker does not answer."""
+        daemon = docker_daemon(host)
+        flags = dict(daemon_options(daemon.arguments if daemon else ()))
+        settings = cls({}) if "--config-file" in flags else cls._of_file(text_of(host, SETTINGS) or "")
+        if daemon is None:
+            return settings
+        content = settings.content
+        real_root = RealPath(str(content.get("data-root") or content.get("graph") or _DEFAULT_ROOT))
+        host.load([DockerInfo(), real_root])
         try:
-            content = json.loads(decoded(present.get("daemon_json", "")).removeprefix("\ufeff").strip() or "{}")
-        except json.JSONDecodeError as error:
-            return cls({}, invalid=f"{SETTINGS} line {error.lineno} is not valid JSON: {error.msg}")
-        if not isinstance(content, dict):
-            return cls({}, invalid=f"{SETTINGS} does not contain a JSON object")
-        root = present.get("daemon_root", "")
+            reported = host.need(DockerInfo()).values
+        except FactUnknown as error:
+            return replace(settings, silence=error.cause)
+        if settings.invalid or "--config-file" in flags:
+            return replace(settings, reported=reported)
+        root = host.need(real_root)
         configured = _configured(content, root)
-        if PurePosixPath(program).name.startswith("docker"):  # the flags that a shell passes to Docker are unknown
+        if PurePosixPath(daemon.arguments[0]).name.startswith("docker"):  # the flags that a shell passes are unknown
             if "--log-driver" not in flags:
                 configured.setdefault("log-driver", "json-file")
-            if flags.isdisjoint({"-g", "--graph", "--data-root"}):
+            if "--data-root" not in flags:
                 configured.setdefault("data-root", root)
-        reported = facts("\n".join(values(state, "daemon_uses")))
         used = {name: reported[_REPORTED[name]] for name in configured if _REPORTED[name] in reported}
         if str(PurePosixPath(used.get("data-root", "")).parent) == root:  # userns-remap adds a directory
             del used["data-root"]
         waiting = {name: (value, configured[name]) for name, value in used.items() if value != configured[name]}
-        return cls(waiting, tuple(sorted(content.keys() - _ACCOUNTED)), content=content)
+        return replace(settings, waiting=waiting, reported=reported)
+
+    @classmethod
+    def _of_file(cls, text: str) -> DaemonSettings:
+        try:
+            content = json.loads(text.removeprefix("\ufeff").strip() or "{}")
+        except json.JSONDecodeError as error:
+            return cls({}, invalid=f"{SETTINGS} line {error.lineno} is not valid JSON: {error.msg}")
+        if not isinstance(content, dict):
+            return cls({}, invalid=f"{SETTINGS} does not contain a JSON object")
+        return cls({}, tuple(sorted(content.keys() - _ACCOUNTED)), content=content)
+
+    def require_answer(self) -> None:
+        """Raise FactUnknown if Docker runs but did not report its settings."""
+        if self.silence:
+            raise FactUnknown(DockerInfo.program, self.silence)
 
     def __str__(self) -> str:
         return ", ".join(f"{name} {after} (in use: {now})" for name, (now, after) in self.waiting.items())
@@ -105,6 +115,8 @@ class DaemonSettings:
             return change
         if self.invalid:
             raise StepFailed(f"Docker would not start again: {self.invalid}", "correct the file; Docker still runs")
+        if self.content.keys() & {*_REPORTED, "graph", "exec-opts"}:
+            self.require_answer()
         if self.unreported:
             note = f" {SETTINGS} also sets {', '.join(self.unreported)}: Docker does not report their current values\n"
             change = replace(change, diff=change.diff + note)
@@ -135,13 +147,15 @@ class SettingsInUse(ReportOnlyStep):
     def label(self) -> str:
         return f"settings of {SETTINGS} in use"
 
-    def probe(self) -> str:
-        return PROBE
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (Unit(UNIT), FileText(SETTINGS))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        settings = DaemonSettings.read(state)
+        settings = DaemonSettings.of(host_of(state))
         if settings.invalid:
             return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)
+        settings.require_answer()
         if not settings.waiting:
             return None
         summary = f"the next start of Docker activates {settings}: the runbook leaves it as is"

@@ -14,25 +14,29 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.docker import UNIT as UNIT
+from runbook.facts.docker import DockerInfo
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import ANYTHING, Change, Step
+from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
-from runbook.services.docker.workload import READ_AWAITED, REMEMBER, RUNNING, Awaited, Workload
+from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.images import image_step
-from runbook.services.versions.docker_package import docker_probe, installed_docker
-from runbook.services.versions.inventory import STORAGE_DRIVER, UNREADABLE
+from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop
 from runbook.services.versions.steps import gated
@@ -44,7 +48,6 @@ from runbook.steps.images import Image, familiar
 from runbook.steps.permissions import ClosedToOthers
 from runbook.steps.units import PackagedUnit, SafePaths
 
-UNIT = "docker"
 REGISTRY_DROP_IN = "/etc/systemd/system/docker.service.d/runbook-registry.conf"
 """The drop-in that chapter 7 writes if the site's registry must be trusted on the command line."""
 RESTART = "restart-docker"
@@ -74,24 +77,17 @@ class DockerPackage(Package):
     mesos: str = ""
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
-    def probe(self) -> str:
-        target = STORAGE_DRIVER if self.version else ""
-        desired = quote(f"{self.name} {self.version or ''}") + ("" if self.version else "*")
-        upgrade = f"case $docker_rpm in (''|{desired}) ;; (*)\n{restart.PROBE}{restart.PACKAGE_PROBE}esac\n"
-        return super().probe() + docker_probe(self.name) + upgrade + target + RUNNING
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         # The version must be known to be judged, whatever is pending.
         if (change := super().plan(state)) is None:
             return None
-        name, installed = installed_docker(state) or (self.name, facts(state)["installed"])
-        workload = Workload.read(state)
-        if installed == UNREADABLE:
-            raise StepFailed("rpm cannot read the version of Docker", "repair rpm there: rpm --rebuilddb")
+        host = host_of(state)
+        package = installed_docker(host, self.name)
+        name, installed = (package.name, package.version) if package else (self.name, "")
         if name != self.name and self.version is None:
             hint = f"set docker.package to {name}; or set docker.version, to replace it"
             raise StepFailed(f"Docker is installed as {name} {installed}, expected {self.name}", hint)
-        if not installed and workload.docker_runs:
+        if not installed and Workload.of(host).docker_runs:
             hint = "drain the host and remove that Docker, which ends its containers; or take the role docker from it"
             raise StepFailed("Docker runs, but belongs to no package: its replacement cannot be judged", hint)
         hop = Hop(Component.DOCKER, installed, self.version or change.chosen)
@@ -99,17 +95,18 @@ class DockerPackage(Package):
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.mesos}))
         if hop.current:
-            return self._upgrade(change, hop, name, state)
+            return self._upgrade(change, hop, name, host)
         return change
 
-    def _upgrade(self, change: Change, hop: Hop, name: str, state: str) -> Change:
+    def _upgrade(self, change: Change, hop: Hop, name: str, host: HostFacts) -> Change:
         """Return the replacement of the installed package `name`, with its gates."""
-        docker, workload = DockerRestart.read(state), Workload.read(state)
-        driver, d_type = facts(state).get("driver", ""), facts(state).get("d_type", "")
+        docker, workload = DockerRestart.of(host), Workload.of(host)
+        report = host.need(DockerInfo()).values if workload.docker_runs else {}
+        driver, d_type = report.get("Storage Driver", ""), report.get("Supports d_type", "")
         refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver, d_type=d_type))
         is_running = workload.docker_runs or docker.launch.process is not None
         is_unknown = bool(docker.launch.problem) or (is_running and not docker.is_read)
-        notes = [] if is_unknown else docker.upgrade_notes(hop, renamed=name != self.name)
+        notes = [] if is_unknown else docker.upgrade_notes(hop, name, renamed=name != self.name)
         if name != self.name:
             summary = f"replace {name} {hop.current} by {self.name} {hop.desired}"
             diff = before_after({name: (hop.current, "not installed")}) + change.diff
@@ -151,31 +148,36 @@ class DockerService(PackagedDaemon):
     own_drop_ins: tuple[str, ...] = field(default=(REGISTRY_DROP_IN,), kw_only=True)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
-    def probe(self) -> str:
-        return super().probe() + RUNNING + restart.PROBE
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *restart.QUERY.needed_facts, FileText(SETTINGS))
 
-    def _runs_differently(self, present: Facts, state: str) -> dict[str, tuple[str, str]]:
+    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         """Compare the options of the process with those of its unit.
 
         Options added only by a foreign drop-in do not cause a restart: `PackagedUnit` reports the drop-in. Nor
         do options that a restart would lose: `plan` reports them.
         """
-        docker = DockerRestart.read(state)
-        if (options := docker.other_options()) is None or self.foreign_drop_ins(state) or docker.obstacles():
+        docker = DockerRestart.of(host)
+        if (options := docker.other_options()) is None or self.foreign_drop_ins(host) or docker.obstacles():
             return {}
         return {"process, options": (options[0], f"{options[1]} (its unit)")}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, docker = super().plan(state, pending), DockerRestart.read(state)
+        host = host_of(state)
+        change, docker = super().plan(state, pending), DockerRestart.of(host)
+        if self.running:
+            docker.launch.require_known()
         if change is None:
             if not docker.is_read or not (obstacles := docker.obstacles()):
                 return None
             summary = f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is"
             return Change(summary, kept=True)
-        is_rewritten = any(_is_setting(path) for path in pending)
-        ended = Workload.read(state).ended(docker.next_restores and not is_rewritten)
-        if {"restart", "stop"} & set(change.actions) and ended.at_stake:
-            change = change.with_gate(RESTART, f"the restart ends {ended}")
+        if {"restart", "stop"} & set(change.actions):
+            is_rewritten = any(_is_setting(path) for path in pending)
+            ended = Workload.of(host).ended(docker.next_restores and not is_rewritten)
+            if ended.at_stake:
+                change = change.with_gate(RESTART, f"the restart ends {ended}")
         starts_another = "start" in change.actions and docker.is_read
         return docker.guarded(change) if "restart" in change.actions or starts_another else change
 
@@ -233,11 +235,7 @@ def apply_with_restarts(hosts: Hosts, steps: Steps, name: str = "") -> ApplyResu
     """
     if hosts.mode is not Mode.APPLY:
         return hosts.apply(steps, name)
-    busy = [
-        host
-        for host, output in hosts.run(RUNNING + READ_AWAITED, deadline=90.0).items()
-        if not output.ok or Workload.read(output.stdout).docker_runs or Awaited.read(output.stdout) is not None
-    ]
+    busy = [host for host, answer in hosts.examine(_is_busy).items() if answer is not False]
     results: list[StepResult] = []
     if idle := hosts.only(*(host.name for host in hosts if host.name not in busy)):
         results += idle.apply(steps, name)
@@ -245,6 +243,10 @@ def apply_with_restarts(hosts: Hosts, steps: Steps, name: str = "") -> ApplyResu
         results += one_at_a_time(rest, steps, daemon_states(rest), name)
     order = [host.name for host in hosts]
     return ApplyResult(name, hosts.mode, tuple(sorted(results, key=lambda result: order.index(result.host))))
+
+
+def _is_busy(host: HostFacts) -> bool:
+    return Workload.of(host).docker_runs or Awaited.of(host) is not None
 
 
 def one_at_a_time(hosts: Hosts, steps: Steps, daemons: Mapping[str, DaemonState], name: str = "") -> ApplyResult:

@@ -10,16 +10,16 @@ from collections.abc import Hashable, Iterator, Mapping
 import pandas as pd
 
 from runbook.errors import StepFailed
+from runbook.facts import FactAnswer, Found
+from runbook.facts.images import ListedImage, ListedImages
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
 from runbook.remote.ssh.shell import facts
 from runbook.services.docker.client import (
     NOT_INSTALLED,
-    REQUIRE_DOCKER,
     EngineInfo,
     containers_frame,
     containers_on,
-    failure,
+    problem_of,
     problems,
 )
 from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
@@ -56,7 +56,7 @@ def units_table(site: Site, hosts: Hosts) -> Table:
 def read_unit(step: PackagedUnit, output: Output) -> tuple[str, str]:
     """Return how a host's unit differs from the packaged one, and its text."""
     if not output.ok:
-        return _problem(failure(output)), ""
+        return _problem(output.failure()), ""
     if "installed" not in facts(output.stdout):
         return NOT_INSTALLED, ""
     differences = "; ".join(step.differences(output.stdout))
@@ -90,39 +90,30 @@ def engines_table(engines: Mapping[str, EngineInfo]) -> Table:
 
 def images_table(site: Site, hosts: Hosts) -> Table:
     """Show the images of each host, compared with the parameters and with the archives on this machine."""
-    answers = hosts.run(IMAGES)
+    answers = hosts.ask(ListedImages())
     rows = [row for host in hosts for row in image_rows(site, host, answers[host.name])]
     frame = pd.DataFrame(rows, columns=["host", "image", "state", "id", "size", "made"])
     return Table(frame, "images", states=("state",), headings={"made": "created"})
 
 
-IMAGES = (
-    REQUIRE_DOCKER
-    + """\
-shown=$(timeout 60 docker images --no-trunc --digests --format \
-  '{{.Repository}}:{{.Tag}}\\t{{.ID}}\\t{{.Digest}}\\t{{.Size}}\\t{{.CreatedSince}}') || exit 1
-printf '%s\\n' "$shown" | sort | sed -n 's/^./image=&/p'
-"""
-)
-
-
-def image_rows(site: Site, host: HostParameters, output: Output) -> Iterator[tuple[str, ...]]:
+def image_rows(
+    site: Site, host: HostParameters, answer: FactAnswer[tuple[ListedImage, ...]]
+) -> Iterator[tuple[str, ...]]:
     """Return the rows of one host: the images that are present, then the required ones that are missing."""
-    if not output.ok:
-        yield host.name, "", _problem(failure(output)), "", "", ""
+    if not isinstance(answer, Found):
+        yield host.name, "", _problem(problem_of(answer)), "", "", ""
         return
     needed = {familiar(image.tag): image for image in needed_images(site, host).values()}
     # Docker before 1.13 prints a second line, without the tag, for an image with a digest.
-    lines = [line.split("\t") for line in values(output.stdout, "image")]
-    tagged = {image_id for tag, image_id, *_ in lines if not tag.endswith(":<none>")}
+    tagged = {row.id for row in answer.value if not row.tag.endswith(":<none>")}
     shown = set()
-    for tag, image_id, digest, size, made in lines:
-        of_digest = tag.endswith(":<none>") and tag != "<none>:<none>" and image_id in tagged
-        if (tag, image_id) not in shown and not of_digest:
-            shown.add((tag, image_id))
-            state = _image_state(needed.get(familiar(tag)), tag, image_id, digest)
-            yield host.name, tag, state, image_id.removeprefix("sha256:")[:12], size, made
-    present = {familiar(tag) for tag, *_ in lines}
+    for row in sorted(answer.value, key=lambda row: (row.tag, row.id)):
+        of_digest = row.tag.endswith(":<none>") and row.tag != "<none>:<none>" and row.id in tagged
+        if (row.tag, row.id) not in shown and not of_digest:
+            shown.add((row.tag, row.id))
+            state = _image_state(needed.get(familiar(row.tag)), row.tag, row.id, row.digest)
+            yield host.name, row.tag, state, row.id.removeprefix("sha256:")[:12], row.size, row.created
+    present = {familiar(row.tag) for row in answer.value}
     for name, image in needed.items():
         if name not in present:
             yield host.name, image.tag, "✗ missing", "", "", ""

@@ -9,17 +9,16 @@ Sources: `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, '
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Self
 
 from runbook.facts import Found, HostFacts
-from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.containers import ContainerDetails, InspectedContainer, RunningContainers
 from runbook.facts.docker import UNIT, DockerInfo, docker_daemon
+from runbook.facts.files import text_of
+from runbook.facts.processes import TASK_ID
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.probes import DOCKER_INFO, INSPECT_EACH, values
-from runbook.remote.ssh.shell import shared
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.host_data import host_data
 from runbook.steps.containers import TASK_PREFIX
@@ -28,25 +27,6 @@ from runbook.wording import plural
 # what a restart ends
 
 _APP_ID = "MARATHON_APP_ID"
-_OLD = '{{range .Config.Env}}{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}}{{.}}{{end}}{{end}}'
-_RUNNING = f"""\
-if command -v docker >/dev/null 2>&1; then
-  if shown=$(timeout 30 docker ps --format '{{{{.Names}}}} ({{{{.Image}}}})' 2>/dev/null); then
-    echo listed=yes
-    printf '%s\\n' "$shown" | sed -n 's/^./container=&/p'
-    inspect_each 'mounts={{{{.Name}}}} {{{{json .Mounts}}}}
-task_of={{{{.Name}}}} {_OLD}' $(printf '%s\\n' "$shown" | sed 's/[ ,].*//')
-    {DOCKER_INFO} | sed -n 's/^ *Live Restore Enabled: /live_restore=/p'
-    systemctl show -p RequiredBy,BoundBy,ConsistsOf docker 2>/dev/null | sed 's/^[A-Za-z]*=/tied=/'
-  elif activity=$(systemctl is-active docker 2>/dev/null); then
-    echo silent=yes
-  else
-    case $activity in (activating|deactivating) echo silent=yes;; esac
-  fi
-fi
-"""
-RUNNING = shared(INSPECT_EACH + _RUNNING) + "\n"
-"""The sh text whose output `Workload.read` reads."""
 
 
 @dataclass(frozen=True)
@@ -66,27 +46,6 @@ class Workload:
     live_restore: bool = False
     apps: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     tied: tuple[str, ...] = field(default=(), kw_only=True)
-
-    @classmethod
-    def read(cls, output: str) -> Self:
-        """Read the output of `RUNNING`."""
-        mounts = dict(line.removeprefix("/").split(" ", 1) for line in values(output, "mounts"))
-        containers, listed = tuple(sorted(values(output, "container"))), bool(values(output, "listed"))
-
-        tasks = dict(line.removeprefix("/").partition(" MARATHON_APP_ID=")[::2] for line in values(output, "task_of"))
-
-        def name_of(container: str) -> str:
-            return container.partition(" ")[0].partition(",")[0]  # aliases of links follow after commas
-
-        def data_of(container: str) -> tuple[str, ...] | None:
-            name = name_of(container)
-            return host_data({"Mounts": json.loads(mounts[name])}) if name in mounts else None
-
-        data = {container: data_of(container) for container in containers if listed}
-        apps = {container: app for container in containers if (app := tasks.get(name_of(container)))}
-        silent, live_restore = bool(values(output, "silent")), values(output, "live_restore") == ("true",)
-        tied = tuple(unit for line in values(output, "tied") for unit in line.split() if unit.endswith(".service"))
-        return cls(containers, data, listed, silent, live_restore, apps=apps, tied=tied)
 
     @classmethod
     def of(cls, host: HostFacts) -> Self:
@@ -152,10 +111,21 @@ class Workload:
 AWAITED = state_path("docker-restart")
 """The file on a host that lists the containers which ran before a restart of Docker, until they are back."""
 
+# Given several containers, a client before 17.05 stops at the first missing one (1.11: api/client/inspect.go).
+_INSPECT_EACH = """\
+inspect_each() {
+  format=$1; shift
+  [ $# -gt 0 ] || return 0
+  if all=$(docker inspect --type container -f "$format" "$@" 2>/dev/null); then printf '%s\\n' "$all"; return 0; fi
+  for id; do docker inspect --type container -f "$format" "$id" 2>/dev/null; done
+  return 0
+}
+"""
+
 # Lines are appended: a second restart must not forget what the first one lost. A container that was crashing already
 # is not awaited. The template functions `split` and `slice` are newer than Docker 1.11.
 REMEMBER = (
-    INSPECT_EACH
+    _INSPECT_EACH
     + f"""\
 if command -v docker >/dev/null 2>&1 && systemctl is-active --quiet docker; then
   mkdir -p {state_path()} || exit 1
@@ -172,9 +142,6 @@ if command -v docker >/dev/null 2>&1 && systemctl is-active --quiet docker; then
 )
 """The sh text that precedes every restart of Docker. The restart is not made if the file cannot be written."""
 
-READ_AWAITED = f"[ ! -e {AWAITED} ] || {{ echo restarted=yes; sed 's/^/awaited=/' {AWAITED}; }}\n"
-"""The sh text whose output `Awaited.read` reads."""
-
 FORGET = f"rm -f {AWAITED}\n"
 """The sh text for a host whose workload is back."""
 
@@ -190,11 +157,18 @@ class RunningContainer:
     app: str = ""
 
     @classmethod
+    def of(cls, container: ContainerDetails) -> Self:
+        """Describe an inspected container."""
+        policy = container.inspected["HostConfig"]["RestartPolicy"]["Name"] or "no"
+        task, app = container.environment.get(TASK_ID, ""), container.environment.get(_APP_ID, "")
+        return cls(container.name, policy, container.inspected["Config"]["Image"], task, app)
+
+    @classmethod
     def read(cls, line: str) -> Self:
         """Read `/NAME POLICY IMAGE`, which variables may follow. The policy may be empty."""
         name, restart, image, *rest = line.split(" ")
         variables = dict(word.partition("=")[::2] for word in rest)
-        task, app = variables.get("MESOS_TASK_ID", ""), variables.get("MARATHON_APP_ID", "")
+        task, app = variables.get(TASK_ID, ""), variables.get(_APP_ID, "")
         return cls(name.removeprefix("/"), restart or "no", image, task, app)
 
     def __str__(self) -> str:
@@ -209,10 +183,11 @@ class Awaited:
     incomplete: bool = False
 
     @classmethod
-    def read(cls, output: str) -> Self | None:
-        """Read the output of `READ_AWAITED`; None if the host awaits nothing."""
-        if not values(output, "restarted"):
+    def of(cls, host: HostFacts) -> Self | None:
+        """Read the file `AWAITED`; None if the host awaits nothing. Raises FactUnknown."""
+        text = text_of(host, AWAITED)
+        if text is None:
             return None
-        lines = [line for line in dict.fromkeys(values(output, "awaited")) if line]
+        lines = [line for line in dict.fromkeys(text.split("\n")) if line]
         whole = [line for line in lines if line.startswith("/") and line.count(" ") >= 2]
         return cls(tuple(map(RunningContainer.read, whole)), len(whole) < len(lines))

@@ -9,18 +9,18 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
+from runbook.facts import Unknown
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
-from runbook.secrets import mask
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.diagnose import LAST_START, of_daemon
+from runbook.services.docker.diagnose import last_starts, of_daemon
 from runbook.services.docker.steps import one_at_a_time
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, diagnose, steps, trust
@@ -300,19 +300,16 @@ class RegistryChapter(ChapterWithApps):
             f"correct what it reports, or restore {backup}{SETTINGS} and {backup}{DROPIN} on that host, if they "
             "exist; then run `systemctl daemon-reload` and `systemctl start docker`"
         )
-        outputs = self.dockers.only(*error.result.failed_hosts("service docker")).run(LAST_START)
+        answers = self.dockers.only(*error.result.failed_hosts("service docker")).examine(last_starts)
+        logs = {host: [str(log)] if isinstance(log, Unknown) else log for host, log in answers.items()}
         return Findings(
             "Docker",
             tuple(
                 finding
-                for host, output in outputs.items()
+                for host, log in logs.items()
                 for finding in (
-                    *of_daemon(host, output.stdout.splitlines()),
-                    Finding(host, "Docker does not start", _last_lines(output), hint),
+                    *of_daemon(host, log),
+                    Finding(host, "Docker does not start", "\n".join(log[-12:]), hint),
                 )
             ),
         )
-
-
-def _last_lines(output: Output) -> str:
-    return output.failure() if output.error else mask("\n".join(output.stdout.strip().splitlines()[-12:]))

@@ -23,21 +23,23 @@ from pathlib import PurePosixPath
 import bcrypt
 
 from runbook.errors import ParameterError, StepFailed
+from runbook.facts import HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
+from runbook.facts.files import Listing, PathStatus
 from runbook.hashing import sha256
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.modes import Mode
-from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker import restart as docker_restart
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.workload import REMEMBER, RUNNING, Workload
+from runbook.services.docker.workload import REMEMBER, Workload
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.expected_tasks import ExpectedTasks
 from runbook.services.registry.location import CONFIG as CONFIG
@@ -56,7 +58,6 @@ from runbook.services.registry.trust import (
     VARIABLE,
     Trust,
     covers,
-    reported_registries,
     same_host,
     trusts,
 )
@@ -68,7 +69,6 @@ from runbook.steps.files import CONTENT_CAP
 from runbook.steps.images import NO_DOCKER, Image, once_docker_answers
 from runbook.steps.json_file import JsonMembers
 from runbook.steps.labels import ContainerDirectory
-from runbook.steps.move_me import started_at
 from runbook.steps.services import file_times, newer
 
 _PASSWORD_SIZE = 72  # bytes that bcrypt accepts
@@ -358,8 +358,8 @@ class DockerWithTrust(PackagedDaemon):
     """Docker's service, reloaded or restarted if the running daemon does not trust the registry as required.
 
     The daemon must list the registry as insecure; with `secure`, it must not. If the daemon does not report its
-    registries (before 1.13), its command line and the change times of the configuration files are compared instead.
-    The gate lists the containers that the step's own probe finds, which may be newer than those of `trust`.
+    registries (before 1.12), its command line and the change times of the configuration files are compared instead.
+    The gate lists the containers that run when the step is planned, which may be newer than those of `trust`.
 
     With `foresees`, as in a plan, the gate also covers the `tasks` that will run by then. An apply with the same
     `tasks` accepts that approval.
@@ -372,27 +372,27 @@ class DockerWithTrust(PackagedDaemon):
     foresees: bool = field(kw_only=True, default=False)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
-    def probe(self) -> str:
-        return (
-            f"{super().probe()}{RUNNING}case $unit in (*ActiveState=active*)\n"
-            "  echo \"registries=$(docker info -f '{{json .RegistryConfig}}' 2>/dev/null)\"\nesac\n"
-            f"{_PROBE_REMOVED.format(file=SETTINGS, directory=SETTINGS.rpartition('/')[0])}{docker_restart.PROBE}"
-        )
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *docker_restart.QUERY.needed_facts)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if conflict := self._conflict():
             raise StepFailed(*conflict)
-        docker = docker_restart.DockerRestart.read(state)
-        workload = Workload.read(state).ended(docker.next_restores)
-        foreseen = _stopping(self.tasks.describe(workload)) if self.tasks else ""
+        host = host_of(state)
         is_configured_later = not pending.isdisjoint(self.restart_if_newer)
+        if not is_configured_later and PackagedDaemon.plan(self, state, pending) is None:
+            return None
+        docker = docker_restart.DockerRestart.of(host)
+        workload = Workload.of(host).ended(docker.next_restores)
+        foreseen = _stopping(self.tasks.describe(workload)) if self.tasks else ""
         if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
             return self._after_first_start(state, pending).with_gate(docker_steps.RESTART, foreseen)
         step = self._gated_for(workload)
         if self.tasks and self.foresees and (self.tasks.are_due or ANYTHING in pending):  # an upgrade replaces tasks
             step = replace(self, gate=docker_steps.RESTART, consequence=foreseen)
         change = PackagedDaemon.plan(step, state, pending)
-        is_up = facts(state)["SubState"] != "auto-restart"  # between two crashes there is no process to signal
+        is_up = self.unit_on(host).sub != "auto-restart"  # between two crashes there is no process to signal
         if change is None or "restart" not in change.actions:
             return change
         if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
@@ -433,29 +433,39 @@ class DockerWithTrust(PackagedDaemon):
             entry = self.registry  # reported without the scheme that the entry may have
         return _RELOAD.format(negation="!" if self.secure else "", entry=quote(f'"{entry}"'))
 
-    def _stale(self, present: Facts, state: str, pending: frozenset[str]) -> list[str]:
-        reported = reported_registries(present.get("registries", ""))
+    def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        reported = None
+        if self.unit_on(host).active != "activating":
+            reported = host.need(DockerInfo()).insecure_registries
         if reported is None:
-            return super()._stale(present, state, pending) or self._differing_flags(present) or self._removed(present)
+            return super()._stale(host, pending) or self._differing_flags(host) or self._removed(host)
         changing = [path for path in self.restart_if_newer if path in pending]
         if changing or trusts(reported, self.registry) is not self.secure:
             return changing
         return [DROPIN if self.trust.flags else SETTINGS]
 
-    def _differing_flags(self, present: Facts) -> list[str]:
+    def _differing_flags(self, host: HostFacts) -> list[str]:
         """Return the files that set the insecure registries, if the daemon's command line is out of date."""
         current = trusts(self.trust.arguments, self.registry)
         differs = current if self.secure else bool(self.trust.flags) and not current
-        if not differs or present["MainPID"] != str(self.trust.pid):  # restarted since `trust` was read
+        if not differs or self.unit_on(host).main_pid != self.trust.pid:  # restarted since `trust` was read
             return []
         return [*self.trust.sources] or ["its unit"]
 
-    def _removed(self, present: Facts) -> list[str]:
+    def _removed(self, host: HostFacts) -> list[str]:
         """Return daemon.json if it was removed after the daemon started; for daemons that report no registries."""
-        started = started_at(present)
-        if not self.secure or "removed" not in present or started is None:
+        started = self.started_on(host)
+        if not self.secure or started is None or host.value(PathStatus(SETTINGS)) is not None:
             return []
-        return [f"{SETTINGS} (a file was removed from its directory)"] if float(present["removed"]) > started else []
+        directory = host.value(PathStatus(SETTINGS.rpartition("/")[0]))
+        if directory is None or directory.modified <= started:
+            return []
+        # A directory's mtime changes when an entry is added or removed. If no entry has that time, one was removed.
+        entries = [file for files in host.existing([Listing(directory.path), Listing(CERTIFICATES)]) for file in files]
+        moments = [moment for file in entries for moment in (file.modified, file.changed)]
+        if any(abs(int(moment) - int(directory.modified)) <= 1 for moment in moments):
+            return []
+        return [f"{SETTINGS} (a file was removed from its directory)"]
 
     def _can_reload(self, pending: frozenset[str]) -> bool:
         """Return whether the daemon can reload the change: only daemon.json differs, and Docker is new enough."""
@@ -494,17 +504,6 @@ class DockerWithTrust(PackagedDaemon):
         return None
 
 
-# A directory's mtime changes when an entry is added or removed. If no entry has that time, an entry was removed.
-_PROBE_REMOVED = """\
-if [ -d {directory} ] && ! [ -e {file} ]; then
-  changed=$(stat -c %Y {directory})
-  for f in {directory}/* {directory}/.[!.]* {directory}/certs.d/*; do
-    if [ -e "$f" ]; then stat -c '%Y %Z' "$f"; fi
-  done | awk -v m="$changed" '{{ for (i = 1; i <= 2; i++) if ($i - m >= -1 && $i - m <= 1) known = 1 }}
-    END {{ exit known }}' && echo "removed=$changed"
-fi
-:
-"""
 _RELOAD = """\
 systemctl kill -s HUP --kill-who=main docker || exit 1
 insecure() {{ docker info -f '{{{{json .RegistryConfig}}}}' 2>/dev/null | grep -qF -e {entry}; }}

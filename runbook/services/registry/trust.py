@@ -18,20 +18,20 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
-from typing import Any
 
 import pandas as pd
 
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.docker import DockerInfo, daemon_json, daemon_options
+from runbook.facts.files import FileDigest, FileText, text_of
 from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import decoded, facts, quote
-from runbook.services.common.daemon.unit_file import assignments, expanded, split_words
+from runbook.services.common.daemon.unit_file import assignments, service_lines, split_words
 from runbook.services.common.versions import version_numbers
-from runbook.services.docker import client as docker
 from runbook.services.docker.client import SETTINGS, DaemonState
+from runbook.services.docker.restart import QUERY
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
 from runbook.views.tables import Table
@@ -55,13 +55,13 @@ class Trust(DaemonState):
 
     - `command`: the ExecStart of Docker's unit, without the runbook's own drop-in.
     - `flags`: the insecure registries in `command`.
-    - `sources`: the unit and environment files that contain `--insecure-registry`.
+    - `sources`: the files of the unit, and those that it names, that contain `--insecure-registry`.
     - `by_shell`: a shell starts Docker, and may add flags.
     - `added`: the insecure registries in the runbook's drop-in; None without this drop-in.
     - `overridden_by`: a later drop-in that makes the runbook's drop-in ineffective.
     - `listed`: the insecure registries in daemon.json; None if it does not have this key.
     - `settings_file`: the configuration file that Docker reads.
-    - `reported`: the insecure registries that the running daemon reports; None if it does not (before 1.13).
+    - `reported`: the insecure registries that the running daemon reports; None if it does not (before 1.12).
     - `arguments`: the insecure registries on the command line of the running daemon.
     - `ca`: the SHA-256 of the installed CA file for the registry; empty without this file.
     """
@@ -79,22 +79,33 @@ class Trust(DaemonState):
     ca: str = ""
 
     @classmethod
-    def _fields(cls, text: str) -> dict[str, Any]:
-        present, unit = facts(text), DockerUnit.read(text)
-        listed = docker.settings_of(present).get(KEY)
-        return super()._fields(text) | {
-            "command": unit.command,
-            "flags": insecure_flags(unit.words),
-            "sources": unit.sources,
-            "added": None if unit.own_flags is None else insecure_flags(unit.own_flags.split()),
-            "overridden_by": unit.overridden_by,
-            "listed": tuple(map(str, listed)) if isinstance(listed, list) else None,
-            "settings_file": _option(unit.words, "--config-file") or SETTINGS,
-            "reported": reported_registries(present.get("registries", "")),
-            "arguments": insecure_flags(docker.arguments_of(present)),
-            "by_shell": PurePosixPath("".join(unit.words[:1])).name in _SHELLS,
-            "ca": present.get("ca", ""),
-        }
+    def for_registry(cls, host: HostFacts, address: str) -> Trust:
+        """Read a host, for the registry at `address` (HOST:PORT). Raises StepFailed if its unit is unknown."""
+        ca = FileDigest(f"{CERTIFICATES}/{address}/ca.crt")
+        host.load([*QUERY.needed_facts, FileText(SETTINGS), FileText(DROPIN), ca])
+        launch = replace(QUERY, without=DROPIN).read(host)
+        launch.require_known()
+        state = cls.of(host)
+        words = launch.next_start.arguments if launch.next_start else ()
+        commands = [start for path in launch.unit_files for start in _settings(path, launch.files, "ExecStart")]
+        command, place = commands[-1] if commands else ("", "")
+        is_later = place.endswith(".conf") and PurePosixPath(place).name > PurePosixPath(DROPIN).name
+        is_wrapped = launch.next_start is not None and launch.next_start.place != place
+        listed = daemon_json(host).get(KEY)
+        return replace(
+            state,
+            command=command,
+            flags=insecure_flags(words),
+            sources=tuple(path for path, text in launch.files.items() if FLAG in _uncommented(text)),
+            added=_added(host),
+            overridden_by=place if is_later else "",
+            listed=tuple(map(str, listed)) if isinstance(listed, list) else None,
+            settings_file=dict(daemon_options(words)).get("--config-file", SETTINGS),
+            reported=host.need(DockerInfo()).insecure_registries if state.version else None,
+            arguments=insecure_flags(launch.process.arguments if launch.process else ()),
+            by_shell=is_wrapped or PurePosixPath("".join(split_words(command)[:1])).name in _SHELLS,
+            ca=host.value(ca) or "",
+        )
 
     @property
     def unclear(self) -> bool:
@@ -108,68 +119,24 @@ class Trust(DaemonState):
 
     @property
     def effective(self) -> tuple[str, ...]:
-        """The insecure registries of the running daemon; before 1.13 those of its command line and daemon.json."""
+        """The insecure registries of the running daemon; before 1.12 those of its command line and daemon.json."""
         if self.reported is not None:
             return self.reported
         return tuple(dict.fromkeys((*self.arguments, *(self.listed or ()))))
 
 
-@dataclass(frozen=True)
-class DockerUnit:
-    """The settings in the files of Docker's unit, without the runbook's own drop-in.
-
-    `command` is the last ExecStart, `variables` are the environment variables, and `sources` the files that contain
-    `--insecure-registry`. `own_flags` are the flags that the runbook's drop-in adds (None without this drop-in), and
-    `overridden_by` is a later drop-in that sets ExecStart.
-    """
-
-    command: str = ""
-    variables: Mapping[str, str] = field(default_factory=dict)
-    sources: tuple[str, ...] = ()
-    own_flags: str | None = None
-    overridden_by: str = ""
-
-    @classmethod
-    def read(cls, output: str) -> DockerUnit:
-        """Parse the lines `unit=BASE64 PATH` and `environment=BASE64 PATH` that the probe prints.
-
-        Of several unit files with the same name, the first one counts.
-        """
-        units: dict[str, tuple[str, str]] = {}  # by file name; the first file of each name counts
-        for line in values(output, "unit"):
-            content, _, path = line.partition(" ")
-            units.setdefault(PurePosixPath(path).name, (path, decoded(content)))
-        own_name = PurePosixPath(DROPIN).name
-        own = units.pop(own_name, None)
-        files = [units.pop("docker.service")] if "docker.service" in units else []
-        files += [units[name] for name in sorted(units)]
-        command, overridden_by, variables = "", "", dict[str, str]()
-        for path, text in files:
-            starts = _settings(text, "ExecStart")
-            command = starts[-1] if starts else command
-            overridden_by = path if any(starts) and PurePosixPath(path).name > own_name else overridden_by
-            variables |= assignments(_settings(text, "Environment"))
-        for line in values(output, "environment"):
-            content, _, path = line.partition(" ")
-            files.append((path, decoded(content)))
-            variables |= assignments(files[-1][1].splitlines())
-        sources = tuple(path for path, text in files if FLAG in _uncommented(text))
-        own_flags = None if own is None else assignments(_settings(own[1], "Environment")).get(VARIABLE, "")
-        return cls(command, variables, sources, own_flags, overridden_by)
-
-    @property
-    def words(self) -> tuple[str, ...]:
-        """The words of the command, with variables replaced as systemd does."""
-        return tuple(expanded(split_words(self.command), self.variables))
+def _added(host: HostFacts) -> tuple[str, ...] | None:
+    text = text_of(host, DROPIN)
+    if text is None:
+        return None
+    words = [word for line, _ in _settings(DROPIN, {DROPIN: text}, "Environment") for word in split_words(line)]
+    return insecure_flags(["dockerd", *assignments(words).get(VARIABLE, "").split()])
 
 
-def insecure_flags(words: Sequence[str]) -> tuple[str, ...]:
+def insecure_flags(command: Sequence[str]) -> tuple[str, ...]:
     """Return the insecure registries on a command line of dockerd, without duplicates."""
-    flags = []
-    for position, word in enumerate(words):
-        if match := re.fullmatch(r"--?insecure-registry(?:=(.*))?", word):
-            flags.append(match[1] if match[1] is not None else "".join(words[position + 1 : position + 2]))
-    return tuple(dict.fromkeys(filter(None, flags)))
+    entries = (value for name, value in daemon_options(command) if name == FLAG and value not in ("", "true"))
+    return tuple(dict.fromkeys(entries))
 
 
 def covers(entry: str, address: str) -> bool:
@@ -197,46 +164,15 @@ def same_host(entry: str, address: str) -> bool:
     return entry != address and entry.rpartition(":")[0] == address.rpartition(":")[0]
 
 
-def reported_registries(text: str) -> tuple[str, ...] | None:
-    """Return the insecure registries in the RegistryConfig of `docker info`, or None if it is empty."""
-    config = docker.json_object(text)
-    if not config:
-        return None
-    single = [name for name, index in (config.get("IndexConfigs") or {}).items() if index.get("Secure") is False]
-    return (*single, *(config.get("InsecureRegistryCIDRs") or ()))
-
-
 def of(hosts: Hosts, address: str) -> dict[str, Trust]:
     """Return the `Trust` of each host by host name, for the registry at `address` (HOST:PORT).
 
     If a host does not answer, its `Trust` has a `problem`.
     """
-    return {host: Trust.read(output) for host, output in hosts.run(probe(address)).items()}
-
-
-def probe(address: str) -> str:
-    """Return the sh text whose output `Trust.read` reads, for the registry at `address`."""
-    return docker.PROBE + _PROBE.format(ca=quote(f"{CERTIFICATES}/{address}/ca.crt"))
-
-
-# Reads the files themselves, because `systemctl cat` does not show drop-ins that systemd has not loaded yet, but would
-# load before a restart of Docker.
-_PROBE = """\
-for d in /etc/systemd/system /run/systemd/system /usr/lib/systemd/system /lib/systemd/system; do
-  for f in "$d/docker.service" "$d"/docker.service.d/*.conf; do
-    [ -f "$f" ] || continue
-    echo "unit=$(content "$f") $f"
-    sed -n 's/^EnvironmentFile=-\\{{0,1\\}}//p' "$f" | while read -r e; do
-      [ -f "$e" ] && echo "environment=$(content "$e") $e"
-    done
-  done
-done
-s=$(sha256sum < {ca} 2>/dev/null) && echo "ca=${{s%% *}}"
-case $unit in (*ActiveState=active*)
-  echo "registries=$(docker info -f '{{{{json .RegistryConfig}}}}' 2>/dev/null)"
-esac
-exit 0
-"""
+    return {
+        host: Trust(problem=str(trust)) if isinstance(trust, Unknown) else trust
+        for host, trust in hosts.examine(lambda host: Trust.for_registry(host, address)).items()
+    }
 
 
 # judging
@@ -296,26 +232,11 @@ def _row(site: Site, trust: Trust, address: str, ca: bytes) -> tuple[str, str, s
 # unit files
 
 
-def _option(words: Sequence[str], name: str) -> str:
-    for position, word in enumerate(words):
-        if word == name:
-            return "".join(words[position + 1 : position + 2])
-        if word.startswith(f"{name}="):
-            return word.removeprefix(f"{name}=")
-    return ""
-
-
 def _uncommented(text: str) -> str:
     return "\n".join(line for line in text.splitlines() if not line.lstrip().startswith(("#", ";")))
 
 
-def _settings(text: str, name: str) -> list[str]:
-    """Return the values of a setting in the [Service] section of a unit file, with continued lines joined."""
-    section, entries = "", []
-    for line in re.sub(r"\\\n\s*", " ", _uncommented(text)).splitlines():
-        if header := re.fullmatch(r"\s*\[(.+)\]\s*", line):
-            section = header[1]
-        key, equals, value = line.partition("=")
-        if section == "Service" and equals and key.strip() == name:
-            entries.append(value.strip())
-    return entries
+def _settings(path: str, files: Mapping[str, str], name: str) -> list[tuple[str, str]]:
+    """Return the values of a setting in a file of the unit, each with its file. Continued lines lose their indent."""
+    joined = {file: re.sub(r"\\\n\s*", " ", _uncommented(text)) for file, text in files.items()}
+    return [(value, place) for key, value, place in service_lines(path, joined) if key == name]

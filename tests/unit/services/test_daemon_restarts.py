@@ -2,50 +2,58 @@
 
 from __future__ import annotations
 
-import subprocess
+from copy import deepcopy
 from pathlib import Path
 
 import pytest
-from docker_payloads import answer
-from local_host import PRESENT, encoded
+from given_facts import printing
+from model_docker import (
+    add_container,
+    running_docker,
+)
+from model_host import STARTED, ModelHost
 from zookeeper_payloads import site
 
 from runbook.errors import StepFailed
+from runbook.facts import Unknown
+from runbook.facts.docker import SETTINGS, DockerInfo
+from runbook.facts.fact import Fetched
+from runbook.facts.packages import ChangedFile, ChangedFiles, InstalledPackage
+from runbook.facts.processes import Processes
 from runbook.remote.engine.step import Change
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
-from runbook.services.versions.docker_package import docker_probe, installed_docker
-from runbook.services.versions.inventory import STORAGE_DRIVER
+from runbook.services.versions.docker_package import installed_docker, storage_driver
 
 PACKAGED = "/usr/lib/systemd/system/docker.service"
 RESTART = Change("restart", actions=("restart",))
 
 
-def file(path: str, text: str) -> str:
-    return f"launch_file=1 {encoded(text)} {path}\n"
+HOSTS = '{"hosts": ["unix:///run/docker.sock"]}'
 
 
-def unit(text: str, path: str = PACKAGED) -> str:
-    return f"launch_{'dropin' if path.endswith('.conf') else 'fragment'}={path}\n{file(path, text)}"
+def docker(running: str, options: str, **environment: str) -> ModelHost:
+    host = running_docker(
+        f"/usr/bin/docker daemon {running}", environment=environment, reports={"Storage Driver": "devicemapper"}
+    )
+    host.write(PACKAGED, "[Service]\nEnvironmentFile=/etc/sysconfig/docker\nExecStart=/usr/bin/docker daemon $OPTIONS")
+    return host.write("/etc/sysconfig/docker", f"OPTIONS='{options}'")
 
 
-def runs(command: str, **environment: str) -> str:
-    lines = [f"runs={word}" for word in command.split()]
-    lines += [f"environ={name} {value}" for name, value in environment.items()]
-    return "\n".join(["launch=read", *lines, ""])
+def wrapped() -> ModelHost:
+    return docker("", "").run(7, "/bin/sh", "-c", "start")
 
 
-# Docker
+def unknown(fact: type) -> ModelHost:
+    host = docker("", "")
+    host.given[fact] = Unknown("no answer")
+    return host
 
-HOSTS = "daemon_json=" + encoded('{"hosts": ["unix:///run/docker.sock"]}') + "\n"
 
-
-def docker(running: str, options: str, **environment: str) -> str:
-    text = "EnvironmentFile=/etc/sysconfig/docker\nExecStart=/usr/bin/docker daemon $OPTIONS"
-    files = unit(text) + file("/etc/sysconfig/docker", f"OPTIONS='{options}'")
-    return files + runs(f"/usr/bin/docker daemon {running}", **environment)
+def with_drop_in(host: ModelHost, options: str = "-H fd://") -> ModelHost:
+    return host.write(REGISTRY_DROP_IN, f"[Service]\nExecStart=\nExecStart=/usr/bin/docker daemon {options}")
 
 
 @pytest.mark.parametrize(
@@ -55,44 +63,51 @@ def docker(running: str, options: str, **environment: str) -> str:
         (docker("--bip=10.1.0.1/24", "--bip 10.2.0.1/24"), "lose --bip=10.1.0.1/24"),
         (docker("", "-s overlay"), "switch to --storage-driver=overlay"),
         (docker("", "", HTTP_PROXY="http://proxy"), "lose HTTP_PROXY"),
-        (docker("", "") + "launch_unit=\n", "docker.service did not start"),
-        (runs("/bin/sh -c start"), "could not read the command line"),
-        ("", "could not determine"),
-        (docker("-H fd://", "-H fd://") + HOSTS, "both its command and /etc/docker/daemon.json set --host"),
+        (docker("", "").unit("docker", fragment=PACKAGED), "docker.service did not start"),
+        (wrapped(), "could not read the command line"),
+        (unknown(Processes), "could not determine"),
+        (
+            docker("-H fd://", "-H fd://").write(SETTINGS, HOSTS),
+            "both its command and /etc/docker/daemon.json set --host",
+        ),
     ],
     ids=["graph", "bridge", "storage", "proxy", "by hand", "wrapper", "unknown", "set twice"],
 )
-def test_docker_that_would_lose_a_setting_is_not_restarted(state: str, message: str) -> None:
+def test_docker_that_would_lose_a_setting_is_not_restarted(state: ModelHost, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
-        DockerRestart.read(state).guarded(RESTART)
+        DockerRestart.of(state.facts()).guarded(RESTART)
 
 
 def test_an_option_may_change_its_spelling_or_move_to_daemon_json() -> None:
-    moved = encoded('{"insecure-registries": ["a:1"]}')
-    state = docker("-g /srv --insecure-registry a:1", "--graph=/srv") + f"daemon_json={moved}\n"
-    assert DockerRestart.read(state).guarded(RESTART) == RESTART
+    moved = '{"insecure-registries": ["a:1"]}'
+    state = docker("-g /srv --insecure-registry a:1", "--graph=/srv").write(SETTINGS, moved)
+    assert DockerRestart.of(state.facts()).guarded(RESTART) == RESTART
 
 
 def test_a_rewritten_drop_in_is_judged_by_the_command_that_it_will_repeat() -> None:
     def rewritten(option: str) -> Change:
-        state = docker(option, "") + unit(f"ExecStart=\nExecStart=/usr/bin/docker daemon {option}", REGISTRY_DROP_IN)
-        return DockerRestart.read(state).rewriting(REGISTRY_DROP_IN, RESTART, lambda entry: False)
+        state = with_drop_in(docker(option, ""), option)
+        return DockerRestart.of(state.facts()).rewriting(REGISTRY_DROP_IN, RESTART, lambda entry: False)
 
     assert rewritten("--debug").gates == ("drop-settings",)
     with pytest.raises(StepFailed, match="differ in --data-root=/srv"):
         rewritten("-g /srv")
 
 
-ENGINE = "installed=\ndocker_rpm=docker-engine 1.11.1-1\ndriver=devicemapper\ncontainer=web (nginx:1)\n"
-PLAIN = ENGINE + docker("-H fd://", "-H fd://")
-DROP_IN = unit("ExecStart=\nExecStart=/usr/bin/docker daemon -H fd://", REGISTRY_DROP_IN)
-EDITED = f"edited_unit={PACKAGED}\n"
+def engine(host: ModelHost, *, edited: bool = False) -> ModelHost:
+    if edited:
+        host.given[ChangedFiles] = (ChangedFile("S.5....T.", "", PACKAGED),)
+    return add_container(host.install("docker-engine", "1.11.1-1"), "web", "nginx:1")
 
 
-@pytest.mark.parametrize("launch", ["", runs("/bin/sh -c start")], ids=["silent", "wrapper"])
-def test_an_upgrade_of_an_unread_docker_is_planned_but_not_applied(launch: str) -> None:
+def plain(*, edited: bool = False) -> ModelHost:
+    return engine(docker("-H fd://", "-H fd://"), edited=edited)
+
+
+@pytest.mark.parametrize("host", [unknown(Processes), wrapped()], ids=["silent", "wrapper"])
+def test_an_upgrade_of_an_unread_docker_is_planned_but_not_applied(host: ModelHost) -> None:
     step = DockerPackage("docker-ce", "17.03.2-1")
-    change = step.plan(ENGINE + launch)
+    change = engine(host).plan(step)
     assert change is not None
     assert change.gates == ("upgrade", "restart-docker")
     assert "an apply refuses" in change.summary
@@ -105,17 +120,18 @@ def test_an_upgrade_of_an_unread_docker_is_planned_but_not_applied(launch: str) 
     [docker("--log-opt splunk-token=hush-8231", ""), docker("", "", HTTP_PROXY="http://ann:hush-8231@proxy")],
     ids=["option", "proxy"],
 )
-def test_a_refusal_shows_no_secret(state: str) -> None:
-    (obstacle,) = DockerRestart.read(state).obstacles()
+def test_a_refusal_shows_no_secret(state: ModelHost) -> None:
+    (obstacle,) = DockerRestart.of(state.facts()).obstacles()
     assert "hush-8231" not in obstacle
 
 
-def dockerd(options: str = "", settings: str = "{}", live: str = "true") -> str:
+def dockerd(options: str = "", settings: str = "{}", live: str = "true", **reports: str) -> ModelHost:
     """A Docker whose process and unit have these options, and whose package is newer than the process."""
-    active = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=7\n"
-    age = "ticks=100\nhertz=100\nnow=1800000100.0\nuptime=100.0\ninstalled=1800000050\n"
-    launch = unit(f"ExecStart=/usr/bin/dockerd {options}") + runs(f"/usr/bin/dockerd {options}")
-    return f"{active}{age}{launch}daemon_json={encoded(settings)}\nlisted=yes\nlive_restore={live}\n"
+    reports = {name.replace("_", " ", 1): value for name, value in reports.items()}
+    host = running_docker(f"/usr/bin/dockerd {options}", reports={"Live Restore Enabled": live, **reports})
+    for package in ("docker-ce", "docker-engine"):
+        host.install(package, "20.10.24-3", int(STARTED + 50))
+    return host.write(SETTINGS, settings)
 
 
 LIVE = '{"live-restore": true}'
@@ -143,30 +159,32 @@ DATABASE, TASK = "db (mysql:5.7)", "mesos-S0.1 (mysql:5.7)"
     ids=["file", "option", "task", "removed", "off", "option off", "other file", "not yet", "not reported"],
 )
 def test_live_restore_spares_only_containers_that_both_daemons_keep(
-    step: DockerService, state: str, containers: list[str], ended: list[str]
+    step: DockerService, state: ModelHost, containers: list[str], ended: list[str]
 ) -> None:
-    change = step.plan(state + "".join(f"container={container}\n" for container in containers))
+    host = deepcopy(state)
+    for container in containers:
+        add_container(host, container.split()[0], "mysql:5.7")
+    change = host.plan(step)
     assert change is not None
     assert (change.actions, change.gates) == (("restart",), ("restart-docker",) if ended else ())
     assert [container for container in containers if container in change.consequence] == ended
 
 
 def test_live_restore_is_not_counted_on_if_the_settings_are_rewritten() -> None:
-    state = dockerd(settings=LIVE) + f"container={DATABASE}\n"
-    change = DockerService(package="docker-ce").plan(state, frozenset({"/etc/docker/daemon.json"}))
+    state = add_container(dockerd(settings=LIVE), "db")
+    change = state.plan(DockerService(package="docker-ce"), SETTINGS)
     assert change is not None
     assert change.gates == ("restart-docker",)
 
 
 def test_the_package_of_docker_23_needs_overlay_in_the_next_start() -> None:
-    def upgrade(state: str) -> Change | None:
-        installed = "installed=20.10.24-3\ndocker_rpm=docker-ce 20.10.24-3\ndriver=overlay\n"
-        return DockerPackage("docker-ce", "23.0.6-1").plan(state + installed)
+    def upgrade(options: str = "", settings: str = "{}") -> Change | None:
+        return dockerd(options, settings, Storage_Driver="overlay").plan(DockerPackage("docker-ce", "23.0.6-1"))
 
     with pytest.raises(StepFailed, match="overlay unless that is configured"):
-        upgrade(dockerd())
-    for state in (dockerd("-s overlay"), dockerd(settings='{"storage-driver": "overlay"}')):
-        assert upgrade(state).gates == ("upgrade",)
+        upgrade()
+    assert upgrade("-s overlay").gates == ("upgrade",)
+    assert upgrade(settings='{"storage-driver": "overlay"}').gates == ("upgrade",)
 
 
 @pytest.mark.parametrize(
@@ -180,7 +198,7 @@ def test_the_package_of_docker_23_needs_overlay_in_the_next_start() -> None:
     ],
 )
 def test_docker_23_and_later_need_d_type(current: str, desired: str, d_type: str, is_refused: bool) -> None:
-    state = f"{dockerd()}installed={current}\ndocker_rpm=docker-ce {current}\ndriver=overlay2\nd_type={d_type}\n"
+    state = dockerd(Storage_Driver="overlay2", Supports_d_type=d_type).install("docker-ce", current).state()
     step = DockerPackage("docker-ce", desired)
     if is_refused:
         with pytest.raises(StepFailed, match="without d_type"):
@@ -191,13 +209,11 @@ def test_docker_23_and_later_need_d_type(current: str, desired: str, d_type: str
 
 def test_the_storage_is_read_from_the_recorded_docker_info() -> None:
     info = Path(__file__).parents[2] / "payloads/docker-20.10.24/info.txt"
-    script = f"timeout() {{ cat '{info}'; }}\n{STORAGE_DRIVER}"
-    output = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout
-    assert output == "driver=overlay2\nd_type=true\n"
+    assert storage_driver(printing({DockerInfo: Fetched(0, info.read_text())})) == ("overlay2", "true")
 
 
 def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
-    change = DockerPackage("docker-ce", "17.03.2-1").plan(PLAIN + EDITED)
+    change = DockerPackage("docker-ce", "17.03.2-1").plan(plain(edited=True).state())
     assert change is not None
     assert change.gates == ("upgrade", "restart-docker")
     assert change.summary == "replace docker-engine 1.11.1-1 by docker-ce 17.03.2-1"
@@ -207,23 +223,21 @@ def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
 @pytest.mark.parametrize(
     ("package", "state", "message"),
     [
-        (DockerPackage("docker-ce", "24.0.9-1"), PLAIN, "drops the storage driver devicemapper"),
-        (DockerPackage("docker-ce"), PLAIN, "set docker.package to docker-engine"),
-        (DockerPackage("docker-engine", "1.12.6-1"), PLAIN + DROP_IN, "has -H fd://"),
-        (DockerPackage("docker-ce", "19.03.9-1"), PLAIN + DROP_IN, "does not start with `daemon`"),
-        (DockerPackage("docker-engine", "1.12.6-1"), ENGINE + docker("-g /a", "-g /a") + EDITED, "lose --data-root"),
-        (DockerPackage("docker-ce", "19.03.9-1"), "installed=\ndocker_rpm=docker-ce ?\n", "rpm cannot read"),
-        (DockerPackage("docker-ce", "19.03.9-1"), ENGINE + docker("", "") + HOSTS, "also sets hosts"),
+        (DockerPackage("docker-ce", "24.0.9-1"), plain(), "drops the storage driver devicemapper"),
+        (DockerPackage("docker-ce"), plain(), "set docker.package to docker-engine"),
+        (DockerPackage("docker-engine", "1.12.6-1"), with_drop_in(plain()), "has -H fd://"),
+        (DockerPackage("docker-ce", "19.03.9-1"), with_drop_in(plain()), "does not start with `daemon`"),
+        (DockerPackage("docker-engine", "1.12.6-1"), engine(docker("-g /a", "-g /a"), edited=True), "lose --data-root"),
+        (DockerPackage("docker-ce", "19.03.9-1"), unknown(InstalledPackage), "could not ask rpm"),
+        (DockerPackage("docker-ce", "19.03.9-1"), engine(docker("", "")).write(SETTINGS, HOSTS), "also sets hosts"),
     ],
     ids=["storage", "no version", "socket", "command", "edited unit", "broken rpm", "hosts"],
 )
-def test_an_upgrade_is_judged_before_its_gate(package: DockerPackage, state: str, message: str) -> None:
+def test_an_upgrade_is_judged_before_its_gate(package: DockerPackage, state: ModelHost, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
-        package.plan(state)
+        state.plan(package)
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_docker_is_found_under_another_name(tmp_path: Path, shell: str) -> None:
-    rpm = 'case $* in (*moby-engine) echo "20.10.1-1  moby-engine";; (*) echo is not installed; exit 1;; esac'
-    output = answer(tmp_path, shell, docker_probe("docker-ce"), rpm=rpm).stdout
-    assert installed_docker(output) == ("moby-engine", "20.10.1-1")
+def test_docker_is_found_under_another_name() -> None:
+    host = ModelHost().install("moby-engine", "20.10.1-1")
+    assert installed_docker(host.facts(), "docker-ce") == ("moby-engine", "20.10.1-1")

@@ -9,11 +9,16 @@ from typing import Any
 
 import pytest
 from docker_payloads import images_site
+from model_docker import (
+    with_image,
+    without_docker,
+)
+from model_host import on_models
 
 from runbook import events
 from runbook.errors import ManifestUnknown, ParameterError
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker.steps import image_steps
 from runbook.services.registry import checks
@@ -29,7 +34,7 @@ def planned(site: Site, mode: Mode, image: str, monkeypatch: pytest.MonkeyPatch)
 
     def apply(hosts: Hosts, steps: Any, **_: Any) -> None:
         for step in steps(hosts.members[0]):
-            change = step.plan(f"image={image}\nstaged=no\n")
+            change = with_image(image).plan(step)
             summaries[step.label] = change and change.summary
 
     monkeypatch.setattr(Hosts, "apply", apply)
@@ -42,7 +47,7 @@ def test_only_the_tag_is_verified_without_the_archive(
 ) -> None:
     site = images_site(tmp_path)
     (tmp_path / "mysql.tar").unlink()
-    assert planned(site, Mode.VERIFY, "sha256:1 []", monkeypatch) == {
+    assert planned(site, Mode.VERIFY, "sha256:1", monkeypatch) == {
         "image centos:7.2.1511": "upload and load centos.tar, in place of another image of this tag",
         "image mysql:5.7.13": None,
     }
@@ -60,7 +65,7 @@ def test_other_modes_need_the_archive(tmp_path: Path, monkeypatch: pytest.Monkey
     site = images_site(tmp_path)
     (tmp_path / "mysql.tar").unlink()
     with pytest.raises(ParameterError, match=r"mysql\.tar"):
-        planned(site, mode, "sha256:1 []", monkeypatch)
+        planned(site, mode, "sha256:1", monkeypatch)
 
 
 def adopted(directory: Path) -> Site:
@@ -76,11 +81,11 @@ def adopted(directory: Path) -> Site:
 def test_an_adopted_image_needs_an_archive_only_if_a_host_lacks_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: Mode
 ) -> None:
-    site, outputs = adopted(tmp_path), {"node2": Output(status=0, stdout="image=sha256:1 []\n")}
-    monkeypatch.setattr(Hosts, "run", lambda *_: outputs)
-    assert set(planned(site, mode, "sha256:1 []", monkeypatch).values()) == {None}
-    for answer in ("image=\n", "silent=it is not installed\n"):
-        outputs["node2"] = Output(status=0, stdout=answer)
+    site, models = adopted(tmp_path), {"node2": with_image("sha256:1")}
+    on_models(monkeypatch, models.get)
+    assert set(planned(site, mode, "sha256:1", monkeypatch).values()) == {None}
+    for host in (with_image(""), without_docker()):
+        models["node2"] = host
         with pytest.raises(ParameterError, match=r"mysql\.tar"):
             planned(site, mode, "", monkeypatch)
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from local_host import PRESENT, LocalHost
+from model_docker import (
+    running_docker,
+)
+from model_host import ModelHost
 
+from runbook.facts.docker import SETTINGS
+from runbook.facts.files import DirectoryLabels
 from runbook.steps.labels import ContainerDirectory
 
 # They keep the label of each file in a file of its own.
@@ -37,17 +41,17 @@ def host(request: pytest.FixtureRequest, tmp_path: Path) -> LocalHost:
 
 
 @pytest.fixture
-def selinux_docker() -> Iterator[None]:
+def selinux_docker(monkeypatch: pytest.MonkeyPatch) -> None:
     """A process with the command line of CentOS' docker."""
-    docker = subprocess.Popen(["sh", "-c", "read x", "docker", "daemon", "--selinux-enabled"], stdin=subprocess.PIPE)
-    try:
-        yield
-    finally:
-        docker.communicate(b"\n")
+    daemon = ModelHost().run(7, "docker", "daemon", "--selinux-enabled").processes[7]
+    monkeypatch.setattr("runbook.facts.docker.docker_daemon", lambda host: daemon)
 
 
-def test_nothing_is_labelled_if_docker_does_not_use_selinux(host: LocalHost, tmp_path: Path) -> None:
-    assert host.plan(ContainerDirectory(str(tmp_path / "data"))) is None
+def test_nothing_is_labelled_if_docker_does_not_use_selinux() -> None:
+    host = running_docker()
+    host.given[DirectoryLabels] = {}
+    assert host.plan(ContainerDirectory("/data")) is None
+    assert host.write(SETTINGS, '{"selinux-enabled": true}').plan(ContainerDirectory("/data")) is not None
 
 
 @pytest.mark.usefixtures("selinux_docker")

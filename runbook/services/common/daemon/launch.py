@@ -86,6 +86,8 @@ class Launch:
     """The paths that the files name, and that do not exist."""
     manager: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The variables that systemd passes to every unit. Secret values are hashes."""
+    unit_files: tuple[str, ...] = ()
+    """The file of the unit, then its drop-ins in the order in which they take effect."""
 
     def require_known(self) -> None:
         """Raise StepFailed if the daemon could not be read."""
@@ -135,6 +137,8 @@ class LaunchQuery:
     word: str = ".*"
     programs: str = ""
     files: tuple[str, ...] = ()
+    without: str = ""
+    """A drop-in that is left out, to learn how the daemon would start without it."""
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
@@ -171,22 +175,24 @@ class LaunchQuery:
 
         unit = owner or self.unit
         fragment, drop_ins = _unit_files(host, unit)
+        drop_ins = [path for path in drop_ins if path != self.without]
+        paths = (*fragment, *drop_ins)
         named = NamedFiles(host, self.programs)
-        named.follow([*fragment, *drop_ins, *self.files])
+        named.follow([*paths, *self.files])
         named.read_values({**{path: file.text for path, file in named.files.items()}, **texts, **_texts_of(running)})
         files = {path: file.text for path, file in named.files.items()}
         changed = {path: file.changed for path, file in named.files.items()}
         absent = frozenset(named.absent)
 
-        settings = unit_file.service_settings([*fragment, *drop_ins], files) if fragment else _transient(host, unit)
+        settings = unit_file.service_settings(paths, files) if fragment else _transient(host, unit)
         start = self._next_start(host, settings, Shell(files, absent), running)
         manager = hidden_variables(host.need(ManagerEnvironment()))
         if running is None:
-            return Launch(self.unit, "", None, start, files, False, changed, absent, manager)
+            return Launch(self.unit, "", None, start, files, False, changed, absent, manager, paths)
         arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
         process = DaemonProcess(running.pid, running.user, arguments, environment, owner, running.open_files)
         unchanged = bool(owner) and max(changed.values(), default=0) <= host.need(Clock()).time_of(running.started)
-        return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager)
+        return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager, paths)
 
     def _next_start(
         self, host: HostFacts, service: unit_file.Settings, shell: Shell, running: ProcessDetails | None

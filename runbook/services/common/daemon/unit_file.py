@@ -25,19 +25,20 @@ def service_settings(paths: Iterable[str], files: Mapping[str, str]) -> Settings
     """Return the settings in the sections `[Service]` of these files. An empty value discards those before it."""
     settings: Settings = {}
     for path in paths:
-        for name, text, place in _service_lines(path, files):
+        for name, text, place in service_lines(path, files):
             value = re.sub("%[%A-Za-z]", lambda specifier: "%" if specifier[0] == "%%" else UNKNOWN, text)
             settings[name] = [*settings.get(name, ()), (value, place)] if value else []
     return settings
 
 
-def _service_lines(path: str, files: Mapping[str, str], may_include: bool = True) -> Iterator[tuple[str, str, str]]:
+def service_lines(path: str, files: Mapping[str, str], may_include: bool = True) -> Iterator[tuple[str, str, str]]:
+    """Yield the name, the value as it is written, and the file of each setting in the section `[Service]`."""
     section = ""
     for line in files.get(path, "").replace("\\\n", " ").split("\n"):
         if line.strip().startswith("["):
             section = line.strip()
         elif (other := included(path, line)) and may_include:
-            yield from _service_lines(other, files, may_include=False)
+            yield from service_lines(other, files, may_include=False)
         elif (match := re.match(_ASSIGNMENT, line)) and section == "[Service]":
             yield match[1], match[2], path
 

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pandas as pd
 import pytest
-from docker_payloads import NO_DOCKER, answer, recorded, with_a_task
+from docker_payloads import NO_DOCKER, recorded, with_a_task
 from given_facts import Printed, on_hosts, printing
-from local_host import PRESENT
 from mesos_site import site
+from model_host import ModelHost, on_models
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
-from runbook.facts.containers import InspectedContainer
+from runbook.facts.containers import ContainerLog, InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
-from runbook.remote.hosts import Hosts, Output
+from runbook.facts.logs import LogLines
+from runbook.remote.hosts import Hosts
 from runbook.services.docker import client
 from runbook.services.docker.client import EngineInfo
 
@@ -86,18 +85,14 @@ def test_a_container_that_cannot_be_inspected_is_listed(monkeypatch: pytest.Monk
     assert frame["task"].isna().tolist() == [True, True]
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_only_logs_of_the_given_containers_are_read(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shell: str
-) -> None:
-    docker = 'case $1 in (ps) echo aaa; echo bbb;; (logs) echo "07:32:16 of $4";; esac'
-    outputs: list[Output] = []
+def test_only_logs_of_the_given_containers_are_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked = []
 
-    def run(self: Hosts, script: str) -> dict[str, Output]:
-        outputs.append(answer(tmp_path, shell, script, docker=docker))
-        return {host.name: outputs[0] for host in self}
+    def log(fact: ContainerLog) -> LogLines:
+        asked.append(fact.id)
+        return LogLines((f"07:32:16 of {fact.id}",))
 
-    monkeypatch.setattr(Hosts, "run", run)
+    on_models(monkeypatch, lambda name: ModelHost(given={ContainerLog: log}))
     running = pd.DataFrame([("node1", "t.1", "aaa")], columns=["host", "task", "id"])
     assert client.last_lines(Hosts.of(site()), running)["last lines"].tolist() == ["07:32:16 of aaa"]
-    assert outputs[0].stdout.count("log=") == 1
+    assert asked == ["aaa"]

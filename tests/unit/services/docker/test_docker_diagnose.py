@@ -2,44 +2,83 @@
 
 from __future__ import annotations
 
-import subprocess
-from unittest.mock import MagicMock
-
 import pytest
-from docker_payloads import recorded
 from mesos_site import site
+from model_daemons import install_mesos, start
+from model_docker import (
+    add_container,
+    running_docker,
+    silenced,
+    stopped_docker,
+    without_docker,
+)
+from model_host import ModelHost, on_models
 
 from runbook.errors import HostUnreachable
-from runbook.remote.hosts import Output
-from runbook.services.common.daemon.directories import _END
-from runbook.services.docker.diagnose import KNOWN, LAST_START, explain, findings, question
-from runbook.services.docker.known_failures import OF_DAEMON, OF_STARTS
+from runbook.facts import Unknown
+from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.logs import Journal, LogEnd, LogLines
+from runbook.facts.units import Unit
+from runbook.findings import Finding
+from runbook.remote.hosts import Hosts
+from runbook.services.docker.diagnose import KNOWN, explain, findings, last_starts
+from runbook.services.docker.known_failures import OF_DAEMON
 
 
-def causes(text: str) -> list[str]:
-    return [finding.cause for finding in findings("node1", Output(text, "", 0))]
+def disk(used: int = 30, inodes: int = 1) -> DiskSpace:
+    return DiskSpace("/", "xfs", 100, used, 100 - used, 100, 100 - inodes)
+
+
+def described(host: ModelHost, *journal: str, space: DiskSpace | Unknown | None = None) -> ModelHost:
+    host.given |= {Journal: LogLines(journal), LogEnd: None, Disk: disk() if space is None else space}
+    return host
+
+
+def ended(host: ModelHost, count: int) -> ModelHost:
+    for number in range(count):
+        add_container(host, f"mesos-{number}", ExitCode=0)
+    return host
+
+
+def killed(name: str, memory: int) -> ModelHost:
+    end = {"ExitCode": 137, "OOMKilled": True, "FinishedAt": "2026-11-25T01:08:46.376286342Z"}
+    return described(add_container(running_docker(), name, memory=memory, **end))
+
+
+def found_on(host: ModelHost) -> list[Finding]:
+    return list(findings(site(), host.facts()))
+
+
+def causes(host: ModelHost) -> list[str]:
+    return [finding.cause for finding in found_on(host)]
 
 
 def test_the_directories_are_those_of_the_running_slave() -> None:
-    hosts = MagicMock()
-    slave = "launch=read\nruns=mesos-slave\nruns=--work_dir=/data/work\nenviron=MESOS_LOG_DIR /data/log\n"
-    hosts.run.return_value = hosts.only().run.return_value = {"node1": Output(f"{slave}{_END}docker=yes\n", status=0)}
-    assert not list(explain(site(), hosts))
-    script = hosts.only().run.call_args.args[0]
-    assert "usage /data/work" in script
-    assert "/data/log/mesos-slave.INFO" in script
+    host = install_mesos(described(running_docker()), "mesos-slave")
+    start(host, "mesos-slave", ["--work_dir=/data/work"], {"MESOS_LOG_DIR": "/data/log"})
+    assert not causes(host)
+    host.given[Disk("/data/work")] = disk(97)
+    host.given[LogEnd("/data/log/mesos-slave.INFO", 1_000_000)] = LogLines(
+        ("Bind for 0.0.0.0:1 failed: port is already allocated",)
+    )
+    port_taken = next(known.cause for known in KNOWN if known.name == "port taken by something else")
+    assert causes(host) == [port_taken, "the disk is nearly full"]
 
 
 def test_docker_is_diagnosed_even_if_the_slave_is_unknown() -> None:
-    hosts = MagicMock()
-    hosts.run.return_value = hosts.only().run.return_value = {"node1": Output("docker=absent\n", status=0)}
-    expected = ["Docker is not installed", "the slave's directories are unknown"]
-    assert [finding.cause for finding in explain(site(), hosts)] == expected
+    host = described(without_docker())
+    host.given[Unit("mesos-slave")] = Unknown("no bus")
+    assert causes(host) == ["Docker is not installed", "the slave's directories are unknown"]
+
+
+def test_an_unknown_disk_hides_no_other_finding() -> None:
+    first, *others = causes(described(without_docker(), space=Unknown("df hangs")))
+    assert (first, others[-1]) == ("Docker is not installed", "the free space of /var/lib/docker is unknown")
 
 
 def test_killed_by_the_kernel_differs_from_a_requested_stop() -> None:
     """Both end with 137."""
-    (finding,) = findings("node1", recorded("diagnosis.txt"))
+    (finding,) = found_on(add_container(killed("mesos-oom", 8388608), "mesos-stopped", memory=33554432, ExitCode=137))
     assert "exceeded its memory limit" in finding.cause
     assert finding.evidence == "mesos-oom ended with 137 at 2026-11-25T01:08:46Z, at a limit of 8 MB"
     assert "raise `mem`" in finding.hint
@@ -57,31 +96,34 @@ def test_killed_by_the_kernel_differs_from_a_requested_stop() -> None:
     ],
 )
 def test_known_failures_are_found_in_the_logs(line: str, name: str) -> None:
-    assert causes(f"docker=yes\nline={line}\n") == [known.cause for known in KNOWN if known.name == name]
+    assert causes(described(running_docker(), line)) == [known.cause for known in KNOWN if known.name == name]
 
 
 @pytest.mark.parametrize(
-    ("text", "cause"),
+    ("host", "cause"),
     [
-        ("docker=absent\n", "Docker is not installed"),
-        ("docker=Cannot connect to the Docker daemon.\n", "Docker does not answer"),
-        ("docker=yes\ndisk=97 /var/lib/docker\nexited=3\n", "the disk is nearly full"),
-        ("docker=yes\nloop=yes\n", "Docker keeps images and containers in loop files"),
-        ("docker=yes\ndisk=10 /\nexited=80\n", "exited containers accumulate"),
+        (described(without_docker()), "Docker is not installed"),
+        (described(stopped_docker()), "Docker does not answer"),
+        (described(ended(running_docker(), 3), space=disk(97)), "the disk is nearly full"),
+        (
+            described(running_docker(reports={"Data loop file": "/data"})),
+            "Docker keeps images and containers in loop files",
+        ),
+        (described(ended(running_docker(), 80)), "exited containers accumulate"),
     ],
 )
-def test_state_of_docker_and_its_storage_is_judged(text: str, cause: str) -> None:
-    assert causes(text) == [cause]
+def test_state_of_docker_and_its_storage_is_judged(host: ModelHost, cause: str) -> None:
+    assert causes(host) == [cause]
 
 
-def test_unreachable_host_is_a_finding() -> None:
-    (finding,) = findings("node1", Output(error=HostUnreachable("node1 is down")))
+def test_unreachable_host_is_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:
+    on_models(monkeypatch, lambda name: Unknown("node1 is down", HostUnreachable("node1 is down")))
+    (finding,) = explain(site(), Hosts.of(site()).only("node1"))
     assert finding.evidence == "node1 is down"
 
 
-def test_question_has_a_pattern_for_every_known_failure() -> None:
+def test_every_selected_failure_of_mesos_exists() -> None:
     assert len(KNOWN) == 7
-    assert question(site()).count(" -e ") == len(KNOWN) + len(OF_STARTS)
 
 
 _FILE = "unable to configure the Docker daemon with file /etc/docker/daemon.json: "
@@ -108,35 +150,39 @@ _DRIVER = "Error starting daemon: error initializing graphdriver: "
 )
 def test_daemon_that_ended_has_one_cause(line: str, name: str) -> None:
     (known,) = (known for known in OF_DAEMON if known.name == name)
-    assert causes(f"docker=Cannot connect\ndaemon=Starting Docker...\ndaemon={line}\n") == [known.cause]
+    assert causes(described(stopped_docker(), "Starting Docker...", line)) == [known.cause]
 
 
 def test_unknown_end_of_the_daemon_shows_its_log() -> None:
-    (finding,) = findings("node1", Output("docker=\ndaemon=panic: something new\n", "", 0))
-    assert finding.evidence == "no answer within 30 s\npanic: something new"
+    (finding,) = found_on(described(silenced(running_docker()), "panic: something new"))
+    assert finding.evidence == "Docker did not answer within 30 s\npanic: something new"
 
 
 @pytest.mark.parametrize(
-    ("text", "cause"),
+    ("host", "cause"),
     [
-        ("line=devmapper: Thin Pool has 812 free data blocks which is less than minimum", "thin pool"),
-        ("line=mkdir /sys/fs/cgroup/memory/docker/ab: cannot allocate memory", "memory cgroups"),
-        ("disk=40 /\ninodes=100 /", "the disk is nearly full"),
-        ("end=137 true 2026-11-25T01:08:46Z 0 /mesos-a", "the host ran out of memory"),
+        (
+            described(running_docker(), "devmapper: Thin Pool has 812 free data blocks which is less than minimum"),
+            "thin pool",
+        ),
+        (
+            described(running_docker(), "mkdir /sys/fs/cgroup/memory/docker/ab: cannot allocate memory"),
+            "memory cgroups",
+        ),
+        (described(running_docker(), space=disk(40, inodes=100)), "the disk is nearly full"),
+        (killed("mesos-a", 0), "the host ran out of memory"),
     ],
 )
-def test_running_daemon_that_starts_no_container_has_a_cause(text: str, cause: str) -> None:
-    (found,) = causes(f"docker=yes\n{text}\n")
+def test_running_daemon_that_starts_no_container_has_a_cause(host: ModelHost, cause: str) -> None:
+    (found,) = causes(host)
     assert cause in found
 
 
 def test_warning_of_a_healthy_daemon_is_no_finding() -> None:
     line = 'msg="failed to retrieve docker-init version: exec: "docker-init": executable file not found in $PATH"'
-    assert causes(f"docker=yes\nline={line}\n") == []
+    assert causes(described(running_docker(), line)) == []
 
 
 def test_log_has_the_start_before_one_that_just_began() -> None:
-    log = "Starting Docker\\nold cause\\nStarting Docker\\ncause\\nStarting Docker\\n"
-    script = f"journalctl() {{ printf '{log}'; }}\n{LAST_START}"
-    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True)
-    assert done.stdout.splitlines() == ["Starting Docker", "cause", "Starting Docker"]
+    host = described(ModelHost(), "Starting Docker", "old cause", "Starting Docker", "cause", "Starting Docker")
+    assert last_starts(host.facts()) == ["Starting Docker", "cause", "Starting Docker"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -10,9 +9,19 @@ from typing import Any
 import pytest
 from docker_payloads import answer
 from local_host import PRESENT
+from model_docker import (
+    HUNG,
+    add_container,
+    running_docker,
+    silenced,
+    stopped_docker,
+)
+from model_host import ModelHost
 from registry_site import ADDRESS, site
-from test_docker_steps import OUTDATED, PACKAGE, SERVICE, STATE, FakeHosts, planned
+from test_docker_steps import PACKAGE, SERVICE, FakeHosts, engine, planned
 
+from runbook.facts.containers import RunningContainers
+from runbook.facts.system import HostClock
 from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps, workload
@@ -24,27 +33,24 @@ from runbook.services.registry.trust import Trust
 
 SANDBOX = {"Source": "/tmp/mesos/slaves/S0/frameworks/F/executors/db.1/runs/1", "Destination": "/mnt/mesos/sandbox"}
 DATA = {"Source": "/opt/mysql", "Destination": "/var/lib/mysql", "RW": True}
-LINES = [
-    "listed=yes",
-    "container=web (nginx:1)",
-    "container=mesos-S0.1 (mysql:5.7)",
-    "mounts=/web []",
-    f"mounts=/mesos-S0.1 {json.dumps([SANDBOX, DATA])}",
-]
-RUNNING = "\n".join(LINES) + "\n"
 NAMED = (
     "2 containers: mesos-S0.1 (mysql:5.7), web (nginx:1); mesos-S0.1 (mysql:5.7) keeps data on this host: /opt/mysql;"
 )
 TRUSTING = docker_service(site(), ADDRESS, Trust(installed=True, pid=7, version="1.11.1"))
 
+
+def loaded(host: ModelHost) -> ModelHost:
+    return add_container(add_container(host, "web", "nginx:1"), "mesos-S0.1", "mysql:5.7", mounts=[SANDBOX, DATA])
+
+
 # the gate
 
 
-def test_every_gate_names_the_containers_of_its_own_probe_and_their_data() -> None:
+def test_every_gate_names_the_containers_of_its_own_reading_and_their_data() -> None:
     changes = [
-        planned(PACKAGE, f"installed=1.11.1-1\nlaunch=read\nruns=/usr/bin/docker\nruns=daemon\n{RUNNING}"),
-        planned(SERVICE, OUTDATED + RUNNING),
-        TRUSTING.plan(STATE + RUNNING, frozenset({SETTINGS})),  # its `Trust` was read when no container ran
+        planned(PACKAGE, loaded(engine())),
+        planned(SERVICE, loaded(engine(outdated=True))),
+        loaded(engine()).plan(TRUSTING, SETTINGS),  # its `Trust` was read when no container ran
     ]
     assert [change and (change.gates[-1], NAMED in change.consequence) for change in changes] == [
         (steps.RESTART, True)
@@ -52,30 +58,50 @@ def test_every_gate_names_the_containers_of_its_own_probe_and_their_data() -> No
 
 
 def test_the_text_does_not_depend_on_the_order_of_docker() -> None:
-    assert str(Workload.read("\n".join(reversed(LINES)))) == str(Workload.read(RUNNING))
+    host = loaded(engine())
+    text = str(Workload.of(host.facts()))
+    host.given[RunningContainers] = host.given[RunningContainers][::-1]
+    assert str(Workload.of(host.facts())) == text
 
 
 @pytest.mark.parametrize(("required_by", "ended"), [("", ()), ("web.service", ("web (nginx:1)",))])
 def test_live_restore_spares_no_container_if_a_service_restarts_with_docker(
-    tmp_path: Path, required_by: str, ended: tuple[str, ...]
+    required_by: str, ended: tuple[str, ...]
 ) -> None:
-    docker = "case $1 in (ps) echo 'web (nginx:1)';; (info) echo 'Live Restore Enabled: true';; esac"
-    systemctl = f"echo RequiredBy={required_by}; echo ConsistsOf=docker.socket"
-    output = answer(tmp_path, "dash", workload.RUNNING, docker=docker, systemctl=systemctl)
-    assert Workload.read(output.stdout).ended(next_restores=True).containers == ended
+    host = add_container(running_docker(reports={"Live Restore Enabled": "true"}), "web", "nginx:1")
+    host.unit("docker", 7, properties={"RequiredBy": required_by, "ConsistsOf": "docker.socket"})
+    assert Workload.of(host.facts()).ended(next_restores=True).containers == ended
 
 
 def test_what_is_unknown_is_not_nothing() -> None:
-    assert "unknown whether web (nginx:1) keeps data" in str(Workload.read(RUNNING.replace("mounts=/web []\n", "")))
-    change = TRUSTING.plan(STATE + "silent=yes\n", frozenset({SETTINGS}))
+    damaged = add_container(engine(), "web", "nginx:1", mounts=None)
+    assert "unknown whether web (nginx:1) keeps data" in str(Workload.of(damaged.facts()))
+    change = silenced(engine()).plan(TRUSTING, SETTINGS)
     assert change is not None
     assert (change.gate, "every container of the host" in change.consequence) == (steps.RESTART, True)
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_a_docker_that_is_starting_may_have_containers(tmp_path: Path, shell: str) -> None:
-    output = answer(tmp_path, shell, workload.RUNNING, docker="exit 124", systemctl="echo activating; exit 3")
-    assert Workload.read(output.stdout).at_stake
+def test_a_docker_that_is_starting_may_have_containers() -> None:
+    assert Workload.of(stopped_docker(active="activating").facts()).at_stake
+
+
+def test_a_hung_docker_outside_its_unit_may_have_containers() -> None:
+    assert Workload.of(silenced(stopped_docker().run(9, "/usr/bin/dockerd")).facts()).at_stake
+
+
+def test_a_host_whose_containers_cannot_be_listed_has_not_recovered() -> None:
+    host = engine()
+    host.given[RunningContainers] = HUNG
+    now = DaemonState.of(host.facts())
+    assert (now.pid, now.problem) == (7, HUNG.cause)
+    assert not DockerSnapshot({"node2": now}).compare(NODE2, now, MarathonTasks).holds
+
+
+def test_a_container_that_cannot_be_inspected_must_come_back() -> None:
+    before = DaemonState.of(add_container(engine(), "web", mounts=None).facts())
+    after = DaemonState.of(running_docker(pid=8).facts())
+    outcome = DockerSnapshot({"node2": before}).compare(NODE2, after, MarathonTasks)
+    assert (outcome.holds, outcome.text) == (False, "web (image) did not come back on node2")
 
 
 # the list on the host
@@ -92,12 +118,19 @@ def test_a_second_restart_adds_to_the_list(tmp_path: Path, shell: str) -> None:
         script = script.replace(str(Path(workload.AWAITED).parent), str(tmp_path / "kept"))
         return answer(tmp_path, shell, script, docker=docker, systemctl=":")
 
-    assert Awaited.read(run(workload.READ_AWAITED).stdout) is None
+    def awaited() -> Awaited | None:
+        host = ModelHost()
+        for file in (tmp_path / "kept").glob("*"):
+            host.write(workload.AWAITED, file.read_text())
+        return Awaited.of(host.facts())
+
+    assert awaited() is None
     line = "/mesos-S0.1  mysql:5.7 MARATHON_APP_ID=/db MESOS_TASK_ID=db.1"
     assert run(workload.REMEMBER, f"case $1 in (ps) echo 1;; (*) echo '{line}';; esac").ok
     assert run(workload.REMEMBER, "exit 124").ok
-    assert Awaited.read(run(workload.READ_AWAITED).stdout) == Awaited((TASK,), incomplete=True)
-    assert Awaited.read(run(workload.FORGET + workload.READ_AWAITED).stdout) is None
+    assert awaited() == Awaited((TASK,), incomplete=True)
+    assert run(workload.FORGET).ok
+    assert awaited() is None
 
 
 # a later run
@@ -135,11 +168,11 @@ def test_a_host_that_an_earlier_run_restarted_is_well_once_its_workload_is_back(
 
 def test_a_container_is_not_back_until_it_has_run_for_a_while() -> None:
     """Seen on Docker 20.10: right after the restart, a container that always crashes is listed as running."""
-    text = (
-        "started=/young false 2016-06-03T09:12:58.123456789Z\nstarted=/old false 2016-06-03T09:12:40.1Z\n"
-        "started=/crashing true 2016-06-03T09:12:00Z\nclock=1464945180\n"
-    )
-    assert DaemonState.read(Output(text, "", 0)).unsteady == {"young", "crashing"}
+    host = add_container(running_docker(), "young", StartedAt="2016-06-03T09:12:58.123456789Z")
+    add_container(host, "old", StartedAt="2016-06-03T09:12:40.1Z")
+    add_container(host, "crashing", StartedAt="2016-06-03T09:12:00Z", Restarting=True)
+    host.clock = HostClock(1464945180, 1000)
+    assert DaemonState.of(host.facts()).unsteady == {"young", "crashing"}
 
 
 def test_an_app_that_lacked_tasks_before_the_restart_does_not_block() -> None:
@@ -151,15 +184,9 @@ def test_an_app_that_lacked_tasks_before_the_restart_does_not_block() -> None:
 class Damaged(FakeHosts):
     """Docker is stopped on node1. node3 has lost all containers by an earlier restart."""
 
-    def only(self, *names: str) -> Damaged:
-        chosen = Damaged(*names)
-        chosen.checked = self.checked
-        return chosen
-
-    def run(self, *_: Any, **__: Any) -> dict[str, Output]:
-        up = "LoadState=loaded\nMainPID=7\nversion=1.11.1\nlisted=yes\n"
-        texts = {"node1": "", "node2": up, "node3": f"{up}restarted=yes\nawaited=/registry always registry:2.3.0\n"}
-        return {name: Output(texts[name], "", 0) for name in self.names}
+    def model(self, name: str) -> ModelHost:
+        damaged = running_docker().write(workload.AWAITED, "/registry always registry:2.3.0\n")
+        return {"node1": stopped_docker(), "node2": running_docker(), "node3": damaged}[name]
 
     def rolling(self, steps: Any, *, until: Any, **options: Any) -> list[Any]:
         self.checked += [(host.name, until(host).holds) for host in options["order"](list(self))]

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import encoded
+from model_docker import (
+    running_docker,
+    silenced,
+)
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
+from runbook.facts import FactUnknown
+from runbook.facts.docker import SETTINGS
 from runbook.remote.engine.step import Change
 from runbook.services.docker.settings import DaemonSettings, SettingsInUse
 from runbook.steps.permissions import ClosedToOthers
@@ -17,16 +22,15 @@ from runbook.steps.permissions import ClosedToOthers
 RESTART = Change("restart", actions=("restart",))
 
 
-def state(settings: object, command: str = "/usr/bin/dockerd", root: str = "/var/lib/docker", **uses: str) -> str:
+def state(settings: object, command: str = "/usr/bin/dockerd", **uses: str) -> ModelHost:
     reported = {"Logging_Driver": "json-file", "Storage_Driver": "overlay2", "Docker_Root_Dir": "/var/lib/docker"}
     reported |= {"Cgroup_Driver": "cgroupfs", "Live_Restore_Enabled": "false", **uses}
-    lines = [f"daemon_json={encoded(settings if isinstance(settings, str) else json.dumps(settings))}"]
-    lines += [f"daemon_root={root}", f"daemon_command={encoded(command.replace(' ', chr(0)))}"]
-    return "\n".join([*lines, *(f"daemon_uses={name.replace('_', ' ')}={value}" for name, value in reported.items())])
+    host = running_docker(command, reports={name.replace("_", " "): value for name, value in reported.items()})
+    return host.write(SETTINGS, settings if isinstance(settings, str) else json.dumps(settings))
 
 
 @pytest.mark.parametrize(
-    ("output", "waiting"),
+    ("host", "waiting"),
     [
         (state({"log-driver": "journald"}), "log-driver journald (in use: json-file)"),
         (state({}, Logging_Driver="journald"), "log-driver json-file (in use: journald)"),
@@ -41,8 +45,8 @@ def state(settings: object, command: str = "/usr/bin/dockerd", root: str = "/var
         (state({"log-driver": "journald"}, "/usr/bin/dockerd --config-file=/etc/other.json"), ""),
     ],
 )
-def test_waiting_setting_is_named_and_kept(output: str, waiting: str) -> None:
-    change, restart = SettingsInUse().plan(output), DaemonSettings.read(output).activated_by(RESTART)
+def test_waiting_setting_is_named_and_kept(host: ModelHost, waiting: str) -> None:
+    change, restart = host.plan(SettingsInUse()), DaemonSettings.of(host.facts()).activated_by(RESTART)
     if not waiting:
         assert (change, restart) == (None, RESTART)
         return
@@ -51,32 +55,41 @@ def test_waiting_setting_is_named_and_kept(output: str, waiting: str) -> None:
     assert (restart.gate, waiting in restart.consequence) == ("activate-foreign-flags", True)
 
 
-@pytest.mark.parametrize("output", [state({"storage-driver": "devicemapper"}), state({"graph": "/Data"}, root="/Data")])
-def test_restart_onto_another_storage_is_refused(output: str) -> None:
+@pytest.mark.parametrize("host", [state({"storage-driver": "devicemapper"}), state({"graph": "/Data"})])
+def test_restart_onto_another_storage_is_refused(host: ModelHost) -> None:
     with pytest.raises(StepFailed, match="no longer finds its images and containers"):
-        DaemonSettings.read(output).activated_by(RESTART)
+        DaemonSettings.of(host.facts()).activated_by(RESTART)
 
 
 def test_other_settings_are_named_without_their_values() -> None:
-    restart = DaemonSettings.read(state({"log-opts": {"splunk-token": "s3cret"}, "dns": []})).activated_by(RESTART)
+    host = state({"log-opts": {"splunk-token": "s3cret"}, "dns": []})
+    restart = DaemonSettings.of(host.facts()).activated_by(RESTART)
     assert "also sets dns, log-opts" in restart.diff
     assert "s3cret" not in restart.diff
 
 
 def test_docker_is_not_restarted_onto_an_invalid_file() -> None:
-    output = state('{\n"debug": true,\n"dns" []}')
-    change = SettingsInUse().plan(output)
+    host = state('{\n"debug": true,\n"dns" []}')
+    change = host.plan(SettingsInUse())
     assert change is not None
     assert "daemon.json line 3 is not valid JSON" in change.summary
     with pytest.raises(StepFailed, match="Docker would not start again"):
-        DaemonSettings.read(output).activated_by(RESTART)
+        DaemonSettings.of(host.facts()).activated_by(RESTART)
+
+
+def test_settings_that_a_hung_docker_does_not_report_are_unknown() -> None:
+    host = silenced(state({"storage-driver": "devicemapper"}))
+    with pytest.raises(FactUnknown, match="did not answer"):
+        host.plan(SettingsInUse())
+    with pytest.raises(FactUnknown, match="did not answer"):
+        DaemonSettings.of(host.facts()).activated_by(RESTART)
 
 
 def test_hint_closes_a_directory_to_others(tmp_path: Path) -> None:
     step = ClosedToOthers("data", (str(tmp_path), str(tmp_path / "absent")))
 
     def plan() -> Change | None:
-        return step.plan(subprocess.run(["sh", "-c", step.probe()], capture_output=True, text=True, check=True).stdout)
+        return ModelHost().mkdir(str(tmp_path), tmp_path.stat().st_mode & 0o777).plan(step)
 
     tmp_path.chmod(0o777)
     change = plan()

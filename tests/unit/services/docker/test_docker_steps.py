@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from docker_payloads import answer, images_site
-from local_host import PRESENT
+from docker_payloads import images_site
+from model_docker import (
+    add_container,
+    running_docker,
+    silenced,
+    stopped_docker,
+    without_docker,
+)
+from model_host import STARTED, ModelHost
 from registry_site import site as registry_site
 
+from runbook.facts.docker import SETTINGS
+from runbook.facts.files import PathStatus
+from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change, Step
-from runbook.remote.hosts import Output
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import ACTIVATE
 from runbook.services.docker import steps
@@ -25,46 +35,38 @@ from runbook.steps.units import PackagedUnit
 
 PACKAGE = DockerPackage("docker-engine", "1.11.2-1.el7.centos")
 SERVICE = DockerService(package="docker-engine")
-RUNNING = "container=mysql (mysql:5.7.13)\ncontainer=registry (registry:2.3.0)\n"
-LAUNCH = "launch=read\nruns=/usr/bin/docker\nruns=daemon\n"
-OLD = f"installed=1.11.1-1.el7.centos\n{LAUNCH}"
-STATE = f"""\
-{LAUNCH}\
-LoadState=loaded
-ActiveState=active
-SubState=running
-UnitFileState=enabled
-MainPID=7
-ActiveEnterTimestampMonotonic=1000000
-ticks=100
-hertz=100
-now=1800000100.0
-uptime=100.0
-installed=1700000000
-"""
-OUTDATED = STATE.replace("installed=1700000000", "installed=1800000050")
-"""The package was installed after the service started."""
 DROP_IN = "/etc/systemd/system/docker.service.d/tcp.conf"
-FOREIGN = f"dropin=1800000050.0 no {DROP_IN}\n"
+DAEMON = "/usr/bin/docker daemon -H fd://"
 
 
-def planned(step: Step, state: str) -> Change:
-    change = step.plan(state)
+def engine(version: str = "1.11.1-1.el7.centos", *, outdated: bool = False, options: str = "") -> ModelHost:
+    """A running Docker. `outdated`: the package was installed after it started. `options`: only its unit has them."""
+    host = running_docker(DAEMON, next_command=f"{DAEMON} {options}", reports={"Storage Driver": "devicemapper"})
+    return host.install("docker-engine", version, int(STARTED + 50) if outdated else 1)
+
+
+def busy(host: ModelHost) -> ModelHost:
+    return add_container(add_container(host, "mysql", "mysql:5.7.13"), "registry", "registry:2.3.0")
+
+
+def with_drop_ins(host: ModelHost, *paths: str) -> ModelHost:
+    for path in paths:
+        host.write(path, "", STARTED + 50)
+    host.units["docker"] = replace(host.units["docker"], drop_ins=paths)
+    return host
+
+
+def planned(step: Step, host: ModelHost) -> Change:
+    change = host.plan(step)
     assert change is not None
     return change
 
 
-def process(given: str, *words: str) -> str:
-    """The unit's command as systemd 219 prints it, and the command line of the process."""
-    command = f"script=ExecStart={{ path=/x ; argv[]=/usr/bin/docker daemon {given} ; ignore_errors=no ; pid=0 }}\n"
-    return command + "".join(f"runs={word}\n" for word in words)
-
-
 def test_change_of_the_package_version_is_gated_if_containers_run() -> None:
-    assert PACKAGE.plan("installed=1.11.2-1.el7.centos\n" + RUNNING) is None
-    assert planned(PACKAGE, "installed=\n").gate is None
-    assert planned(PACKAGE, OLD).gate == UPGRADE
-    change = planned(PACKAGE, OLD + RUNNING)
+    assert busy(engine("1.11.2-1.el7.centos")).plan(PACKAGE) is None
+    assert planned(PACKAGE, without_docker()).gate is None
+    assert planned(PACKAGE, engine()).gates == (UPGRADE,)
+    change = planned(PACKAGE, busy(engine()))
     assert change.gates == (UPGRADE, RESTART)
     assert change.consequence == (
         "Docker 1.11.1-1.el7.centos -> 1.11.2-1.el7.centos: "
@@ -72,62 +74,57 @@ def test_change_of_the_package_version_is_gated_if_containers_run() -> None:
     )
 
 
-@pytest.mark.parametrize("shell", PRESENT)
 @pytest.mark.parametrize("running", [True, False])
-def test_docker_that_hangs_may_have_containers(tmp_path: Path, shell: str, running: bool) -> None:
-    systemctl = f"exit {0 if running else 3}"
-    state = answer(tmp_path, shell, steps.RUNNING, docker="exit 124", systemctl=systemctl).stdout
-    change = planned(PACKAGE, OLD + state)
+def test_docker_that_hangs_may_have_containers(running: bool) -> None:
+    host = engine() if running else stopped_docker(DAEMON).install("docker-engine", "1.11.1-1.el7.centos")
+    change = planned(PACKAGE, silenced(host))
     assert change.gates == ((UPGRADE, RESTART) if running else (UPGRADE,))
     assert ("ends every container of the host; Docker runs but does not answer" in change.consequence) == running
 
 
 def test_restart_of_the_service_is_gated_if_it_ends_containers() -> None:
-    service = DockerService(package="docker-engine", restart_if_newer=("/etc/docker/daemon.json",))
-    older = STATE + "watched=1700000000.0 /etc/docker/daemon.json\n"
-    newer = STATE + "watched=1800000050.0 /etc/docker/daemon.json\n"
-    assert service.plan(older + RUNNING) is None
-    change = planned(service, newer + RUNNING)
+    service = DockerService(package="docker-engine", restart_if_newer=(SETTINGS,))
+    assert busy(engine()).write(SETTINGS, "{}").plan(service) is None
+    change = planned(service, busy(engine()).write(SETTINGS, "{}", STARTED + 50))
     assert (change.summary, change.gate) == ("restart", RESTART)
     assert change.consequence.startswith("the restart ends 2 containers: mysql")
-    assert planned(service, newer).gate is None
-    stopped = planned(
-        service, STATE.replace(LAUNCH, "").replace("=active", "=inactive").replace("=enabled", "=disabled")
-    )
+    assert planned(service, engine().write(SETTINGS, "{}", STARTED + 50)).gate is None
+    stopped = planned(service, stopped_docker(enablement="disabled"))
     assert (stopped.summary, stopped.gate) == ("enable, start", None)
 
 
 def test_service_older_than_its_package_is_restarted() -> None:
-    assert SERVICE.plan(STATE) is None
-    assert planned(SERVICE, OUTDATED).diff == (
+    assert engine().plan(SERVICE) is None
+    assert planned(SERVICE, engine(outdated=True)).diff == (
         "-configuration: older than package docker-engine\n+configuration: current\n"
     )
 
 
 def test_service_with_other_options_than_its_unit_is_restarted() -> None:
-    assert SERVICE.plan(STATE + process("-H fd://", "-H", "fd://") + RUNNING) is None
-    change = planned(SERVICE, STATE + process("-H fd:// --debug", "-H", "fd://") + RUNNING)
+    assert busy(engine()).plan(SERVICE) is None
+    change = planned(SERVICE, busy(engine(options="--debug")))
     assert (change.summary, change.gates) == ("restart", (RESTART, ACTIVATE))
     assert change.diff == "-process, options: -H fd://\n+process, options: -H fd:// --debug (its unit)\n"
 
 
 def test_options_of_a_foreign_drop_in_do_not_restart_docker() -> None:
-    wider = process("-H fd:// -H tcp://0.0.0.0:2375", "-H", "fd://")
-    assert SERVICE.plan(STATE + wider + FOREIGN) is None
-    assert SERVICE.plan(STATE + wider) is not None  # without a foreign drop-in the options of the unit count
-    accepting = DockerService(package="docker-engine", allowed_drop_ins=("tcp.conf",))
-    assert accepting.plan(STATE + wider + FOREIGN) is not None
+    wider = "-H tcp://0.0.0.0:2375"
+    foreign = with_drop_ins(engine(options=wider), DROP_IN)
+    assert foreign.plan(SERVICE) is None
+    assert engine(options=wider).plan(SERVICE) is not None  # without a foreign drop-in the options of the unit count
+    assert foreign.plan(DockerService(package="docker-engine", allowed_drop_ins=("tcp.conf",))) is not None
 
 
 def test_restart_that_activates_a_foreign_drop_in_is_gated() -> None:
     consequence = f"the restart activates {DROP_IN}, which the runbook did not write"
-    idle = planned(SERVICE, OUTDATED + FOREIGN)
+    idle = planned(SERVICE, with_drop_ins(engine(outdated=True), DROP_IN))
     assert (idle.gate, idle.consequence) == (ACTIVATE, consequence)
-    busy = planned(SERVICE, OUTDATED + FOREIGN + RUNNING)
-    assert set(busy.gates) == {RESTART, ACTIVATE}
-    assert consequence in busy.consequence
-    known = f"dropin=1800000050.0 no {REGISTRY_DROP_IN}\ndropin=1800000050.0 yes /usr/lib/systemd/system/x.conf\n"
-    assert planned(SERVICE, OUTDATED + known).gate is None
+    change = planned(SERVICE, busy(with_drop_ins(engine(outdated=True), DROP_IN)))
+    assert set(change.gates) == {RESTART, ACTIVATE}
+    assert consequence in change.consequence
+    known = with_drop_ins(engine(outdated=True), REGISTRY_DROP_IN, "/usr/lib/systemd/system/x.conf")
+    known.owners["/usr/lib/systemd/system/x.conf"] = "x"
+    assert planned(SERVICE, known).gate is None
 
 
 def test_units_and_settings_of_docker_are_compared() -> None:
@@ -140,9 +137,9 @@ def test_units_and_settings_of_docker_are_compared() -> None:
     ]
     assert isinstance(service, PackagedUnit)
     assert (service.own, service.allowed) == ((REGISTRY_DROP_IN,), ("proxy.conf",))
-    assert "docker.socket" in socket.probe()
-    assert "docker.socket.service" not in socket.probe()
-    assert "/etc/docker/daemon.json" in paths.probe()
+    assert Unit("docker.socket") in socket.needed_facts
+    assert Unit("docker.socket.service") not in socket.needed_facts
+    assert PathStatus(SETTINGS) in paths.needed_facts
 
 
 # restarts, one host at a time
@@ -165,12 +162,15 @@ class FakeHosts:
         return len(self.names)
 
     def only(self, *names: str) -> FakeHosts:
-        chosen = FakeHosts(*names)
+        chosen = type(self)(*names)
         chosen.checked = self.checked
         return chosen
 
-    def run(self, *_: Any, **__: Any) -> dict[str, Output]:
-        return {name: Output("" if name == "node1" else RUNNING, "", 0) for name in self.names}
+    def model(self, name: str) -> ModelHost:
+        return stopped_docker() if name == "node1" else busy(engine())
+
+    def examine(self, read: Any) -> dict[str, Any]:
+        return {name: read(self.model(name).facts()) for name in self.names}
 
     def apply(self, *_: Any) -> list[Any]:
         assert self.names == ("node1",)

@@ -6,14 +6,16 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from docker_payloads import TASK, answer, archive, images_site, recorded, with_a_task
-from given_facts import on_hosts
-from local_host import PRESENT, encoded
+from docker_payloads import TASK, archive, images_site, recorded, with_a_task
+from given_facts import on_hosts, printing
+from local_host import encoded
 from mesos_site import site as mesos_site
 from registry_site import PACKAGED, UNIT
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
+from runbook.facts.fact import Fetched
+from runbook.facts.images import ListedImages
 from runbook.remote.hosts import Hosts, Output
 from runbook.services.docker import tables
 from runbook.services.docker.client import EngineInfo
@@ -67,21 +69,25 @@ def test_engine_that_does_not_answer_has_a_row() -> None:
 # images
 
 
+def listing(*rows: str) -> Fetched:
+    return Fetched(0, "\n".join([recorded("images.txt").stdout.splitlines()[0], *rows]))
+
+
 def test_images_are_compared_with_their_archives(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     site = images_site(tmp_path)
     _, centos = archive(tmp_path / "centos.tar", "centos:7.2.1511", config=b"centos")
     old = "sha256:" + "1" * 64
     lines = [
-        f"image=centos:7.2.1511\t{centos}\t<none>\t197MB\t2 weeks ago",
-        f"image=mysql:5.7.13\t{old}\t<none>\t380MB\t2 weeks ago",
-        f"image=registry:2.3.0\t{old}\t{old}\t165MB\t2 weeks ago",
-        f"image=registry:<none>\t{old}\t{old}\t165MB\t2 weeks ago",  # a line of 1.11 for a digest
-        f"image=by-digest:<none>\tsha256:{'d' * 64}\tsha256:{'e' * 64}\t165MB\t2 weeks ago",
-        f"image=<none>:<none>\t{old}\t<none>\t1MB\t2 weeks ago",
-        *recorded("images.txt").stdout.splitlines()[:1],
+        f"{centos}|centos:7.2.1511|<none>|197MB|2 weeks ago",
+        f"{old}|mysql:5.7.13|<none>|380MB|2 weeks ago",
+        f"{old}|registry:2.3.0|{old}|165MB|2 weeks ago",
+        f"{old}|registry:<none>|{old}|165MB|2 weeks ago",  # a line of 1.11 for a digest
+        f"sha256:{'d' * 64}|by-digest:<none>|sha256:{'e' * 64}|165MB|2 weeks ago",
+        f"{old}|<none>:<none>|<none>|1MB|2 weeks ago",
+        recorded("images.txt").stdout.splitlines()[1],
     ]
-    answers = {"node1": Output("\n".join(lines), "", 0), "node2": Output("", "not installed", 1)}
-    monkeypatch.setattr(Hosts, "run", lambda self, script: answers)
+    answers = {"node1": listing(*lines), "node2": Fetched(0, "no docker\n")}
+    on_hosts(monkeypatch, lambda host: {ListedImages: answers[host]})
     table = tables.images_table(site, Hosts.of(site).only("node1", "node2")).frame
     states = {(row["host"], row["image"]): row["state"] for row in table.to_dict("records")}
     assert states["node1", "centos:7.2.1511"] == "✓ as in its archive"
@@ -101,21 +107,21 @@ def test_tag_matches_with_and_without_the_name_of_docker_hub(tmp_path: Path) -> 
     long = site.images["centos"].model_copy(update={"tag": "docker.io/library/centos:7.2.1511"})
     site = site.model_copy(update={"images": {"centos": long}})
     _, centos = archive(tmp_path / "centos.tar", "centos:7.2.1511", config=b"centos")
-    line = f"image=centos:7.2.1511\t{centos}\t<none>\t197MB\t2 weeks ago"
+    line = f"{centos}|centos:7.2.1511|<none>|197MB|2 weeks ago"
     for text, row in (
         (line, ("centos:7.2.1511", "✓ as in its archive")),
         ("", ("docker.io/library/centos:7.2.1511", "✗ missing")),
     ):
-        assert [found[1:3] for found in image_rows(site, site.hosts[1], Output(text, "", 0))] == [row]
+        images = printing({ListedImages: listing(text)})[ListedImages()]
+        assert [found[1:3] for found in image_rows(site, site.hosts[1], images)] == [row]
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_images_are_unknown_if_docker_does_not_answer(tmp_path: Path, shell: str) -> None:
+def test_images_are_unknown_if_docker_does_not_answer(tmp_path: Path) -> None:
     message = "Cannot connect to the Docker daemon at unix:///var/run/docker.sock."
-    output = answer(tmp_path, shell, tables.IMAGES, docker=f"echo '{message}' >&2; exit 1")
+    output = printing({ListedImages: Fetched(1, "", message)})[ListedImages()]
     site = images_site(tmp_path)
     assert [row[2] for row in image_rows(site, site.hosts[0], output)] == [f"✗ {message}"]
-    assert [row[2] for row in image_rows(site, site.hosts[0], UNREACHABLE)] == ["✗ node1 is down"]
+    assert [row[2] for row in image_rows(site, site.hosts[0], Unknown("node1 is down"))] == ["✗ node1 is down"]
 
 
 # containers

@@ -8,9 +8,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from registry_site import ADDRESS, EDITED, PACKAGED, docker_output, inspected, site
+from registry_site import ADDRESS, EDITED, PACKAGED, inspected, site
+from registry_trust import read_trust
 
-from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Output
 from runbook.services.registry import diagnose, proxy
 from runbook.services.registry.container import ContainerReport
@@ -99,10 +99,10 @@ def test_a_missing_image_proves_that_the_registry_is_reached(output: str) -> Non
 
 def test_hosts_without_trust_are_reported() -> None:
     trusts = {
-        "node1": Trust.read(docker_output(settings=json.dumps({KEY: [ADDRESS]}), reported=(ADDRESS,))),
-        "node2": Trust.read(docker_output(reported=("10.1.1.1:5000",))),
+        "node1": read_trust(settings=json.dumps({KEY: [ADDRESS]}), reported=(ADDRESS,)),
+        "node2": read_trust(reported=("10.1.1.1:5000",)),
         "node3": Trust(),
-        "node4": Trust.read(Output(error=HostUnreachable("no route"))),
+        "node4": Trust(problem="no route"),
     }
     findings = [finding for host, own in trusts.items() for finding in diagnose.trust_findings(site(), host, own, b"")]
     assert [finding.subject for finding in findings] == ["node2", "node3", "node4"]
@@ -113,7 +113,7 @@ def test_hosts_without_trust_are_reported() -> None:
 
 
 def test_a_conflict_is_reported_before_docker_fails_to_start() -> None:
-    both = Trust.read(docker_output({PACKAGED: EDITED}, settings=json.dumps({KEY: ["b:2"]}), reported=(ADDRESS,)))
+    both = read_trust({PACKAGED: EDITED}, settings=json.dumps({KEY: ["b:2"]}), reported=(ADDRESS,))
     (finding,) = diagnose.trust_findings(site(), "node1", both, b"")
     assert "will not start again" in finding.cause
 

@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 from fake_marathon import marathon_site, parameters
+from model_docker import add_container, running_docker, silenced, stopped_docker, without_docker
+from model_host import ModelHost
 from registry_site import ZERO
 
 from runbook.remote.engine.step import ANYTHING, Change
@@ -37,26 +40,26 @@ apps:
 """,
     Path("test.yml"),
 )
-NOT_INSTALLED = "LoadState=not-found\nActiveState=inactive\nSubState=dead\n"
-STOPPED = "LoadState=loaded\nActiveState=inactive\nSubState=dead\n"
-RUNS = (
-    "LoadState=loaded\nActiveState=active\nSubState=running\nMainPID=77\nlaunch=read\nruns=/usr/bin/dockerd\n"
-    "ticks=50000\nhertz=100\nnow=10000.0\nuptime=1000.0\nlisted=yes\n"
-)
+NOT_INSTALLED = without_docker()
 
 
-def container(name: str, app: str = "", data: str = "") -> str:
-    """What the probe prints about a running container."""
+def container(name: str, app: str = "", data: str = "") -> dict[str, Any]:
     mounts = [{"Source": data, "Destination": "/data", "RW": True}] if data else []
-    variable = f"MARATHON_APP_ID={app}" if app else ""
-    return f"container={name} (image)\nmounts=/{name} {json.dumps(mounts)}\ntask_of=/{name} {variable}\n"
+    return {"name": name, "app": app, "mounts": mounts}
 
 
-def restart(mode: Mode, state: str, *pending: str, due: frozenset[str] = frozenset()) -> Change:
+def running(*containers: dict[str, Any]) -> ModelHost:
+    host = running_docker()
+    for described in containers:
+        add_container(host, **described)
+    return host
+
+
+def restart(mode: Mode, state: ModelHost, *pending: str, due: frozenset[str] = frozenset()) -> Change:
     """The change of Docker 1.11 on node2, after daemon.json was edited."""
     tasks = ExpectedTasks.on(SITE, SITE.hosts[1], due)
     *_, service = trust_steps(SITE, Trust(version="1.11.1"), mode, tasks=tasks)
-    change = service.plan(state, frozenset({SETTINGS, *pending}))
+    change = state.plan(service, SETTINGS, *pending)
     assert change is not None
     return change
 
@@ -68,8 +71,8 @@ def test_a_slave_expects_the_docker_apps_of_earlier_chapters_that_may_run_on_it(
     assert node3 is None
 
 
-@pytest.mark.parametrize(("state", "pending"), [(NOT_INSTALLED, (ANYTHING,)), (STOPPED, ())])
-def test_the_plan_for_a_host_without_a_running_docker_has_the_gate(state: str, pending: tuple[str, ...]) -> None:
+@pytest.mark.parametrize(("state", "pending"), [(NOT_INSTALLED, (ANYTHING,)), (stopped_docker(), ())])
+def test_the_plan_for_a_host_without_a_running_docker_has_the_gate(state: ModelHost, pending: tuple[str, ...]) -> None:
     planned = restart(Mode.PLAN, state, *pending)
     assert planned.gates == ("restart-docker",)
     assert "by then for /mysql, /web; /mysql keeps data on this host: /opt/mysql" in planned.consequence
@@ -77,7 +80,7 @@ def test_the_plan_for_a_host_without_a_running_docker_has_the_gate(state: str, p
 
 def test_no_restart_is_foreseen_if_the_settings_stay() -> None:
     *_, service = trust_steps(SITE, Trust(), Mode.PLAN, tasks=ExpectedTasks.on(SITE, SITE.hosts[1]))
-    change = service.plan(STOPPED)
+    change = stopped_docker().plan(service)
     assert change is not None
     assert (change.summary, change.gates) == ("start", ())
 
@@ -85,31 +88,39 @@ def test_no_restart_is_foreseen_if_the_settings_stay() -> None:
 @pytest.mark.parametrize(
     ("containers", "is_covered"),
     [
-        (container("mesos-1", "/web"), True),
-        (container("mesos-1", "/web") + container("mesos-2", "/mysql", "/opt/mysql"), True),
-        (container("mesos-1", "/web") + container("by-hand"), False),
-        (container("copy-by-hand", "/web"), False),
-        (container("mesos-1", "/undeclared"), False),
-        (container("mesos-1", "/later"), False),
-        (container("mesos-1", "/web", "/opt/uploads"), False),
-        (container("mesos-1", "/web").replace("mounts=", "lost="), False),
-        ("silent=yes\n", False),
+        (running(container("mesos-1", "/web")), True),
+        (running(container("mesos-1", "/web"), container("mesos-2", "/mysql", "/opt/mysql")), True),
+        (running(container("mesos-1", "/web"), container("by-hand")), False),
+        (running(container("copy-by-hand", "/web")), False),
+        (running(container("mesos-1", "/undeclared")), False),
+        (running(container("mesos-1", "/later")), False),
+        (running(container("mesos-1", "/web", "/opt/uploads")), False),
+        (running(container("mesos-1", "/web") | {"mounts": None}), False),
+        (silenced(running()), False),
     ],
 )
-def test_that_gate_covers_only_tasks_of_its_apps_with_their_declared_data(containers: str, is_covered: bool) -> None:
-    planned, applied = restart(Mode.PLAN, NOT_INSTALLED, ANYTHING), restart(Mode.APPLY, RUNS + containers)
+def test_that_gate_covers_only_tasks_of_its_apps_with_their_declared_data(
+    containers: ModelHost, is_covered: bool
+) -> None:
+    planned, applied = restart(Mode.PLAN, NOT_INSTALLED, ANYTHING), restart(Mode.APPLY, containers)
     assert applied.gates == ("restart-docker",)
     assert "by then" not in applied.consequence
     assert (applied.foreseen_consequence == planned.consequence) is is_covered
 
 
 def test_the_plan_for_a_running_docker_lists_its_containers_unless_tasks_are_due() -> None:
-    state = RUNS + container("by-hand") + container("mesos-1", "/web")
+    state = running(container("by-hand"), container("mesos-1", "/web"))
     assert restart(Mode.PLAN, state).consequence == restart(Mode.APPLY, state).consequence
     planned = restart(Mode.PLAN, state, due=frozenset({"/web"}))
     assert "1 container: by-hand (image); every task" in planned.consequence
-    assert restart(Mode.APPLY, state.replace("mesos-1", "mesos-2")).foreseen_consequence == planned.consequence
-    assert restart(Mode.APPLY, state.replace("by-hand", "other")).foreseen_consequence != planned.consequence
+    assert (
+        restart(Mode.APPLY, running(container("by-hand"), container("mesos-2", "/web"))).foreseen_consequence
+        == planned.consequence
+    )
+    assert (
+        restart(Mode.APPLY, running(container("other"), container("mesos-1", "/web"))).foreseen_consequence
+        != planned.consequence
+    )
 
 
 def test_a_further_gate_extends_both_consequences() -> None:

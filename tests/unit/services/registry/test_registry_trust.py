@@ -3,24 +3,27 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
-import time
 from dataclasses import replace
-from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import pytest
-from local_host import encoded
-from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, docker_output, registry_config, site
+from model_docker import (
+    add_container,
+    running_docker,
+    without_docker,
+)
+from model_host import CLOCK, STARTED, ModelHost, on_models
+from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, site
+from registry_trust import read_trust
 
 from runbook.errors import HostUnreachable, StepFailed
+from runbook.facts import Unknown
 from runbook.hashing import sha256
 from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker.client import SETTINGS
-from runbook.services.registry import steps, trust
+from runbook.services.registry import trust
 from runbook.services.registry.steps import DockerWithTrust, docker_service, dropin_content, trust_steps
 from runbook.services.registry.trust import DROPIN, KEY, Trust, covers, insecure_flags
 from runbook.site import Site
@@ -42,32 +45,29 @@ def step_of(kind: type[Kind], current: Trust, parameters: Site | None = None, ca
     return step
 
 
-def read_trust(*files: dict[str, str], **options: Any) -> Trust:
-    """The trust of a host with the output of `docker_output`."""
-    return Trust.read(docker_output(*files, **options))
-
-
 def after(step: Step, content: str | None) -> str | None:
     """The JSON in a file after a step, if it had `content` before; None if the step changes nothing."""
     assert isinstance(step, JsonMembers)
-    state = "kind=absent\n"
+    host = ModelHost().mkdir("/etc/docker")
     if content is not None:
-        data = content.encode()
-        state = f"kind=file\nsize={len(data)}\nsha256={sha256(data)}\ncontent={encoded(content)}\n"
-    change = step.plan(state)
+        host.write(SETTINGS, content)
+    change = host.plan(step)
     if change is None:
         return None
     mark, brace, text = (change.content or b"").decode().partition("{")
     return mark + json.dumps(json.loads(brace + text))
 
 
-def service(pid: int, reported: tuple[str, ...] | None, started: float = 500.0, watched: float = 0.0) -> str:
-    """The state of Docker's service on a host that booted 1000 s before the time 10000."""
-    lines = ["LoadState=loaded", "ActiveState=active", "SubState=running", "UnitFileState=enabled", f"MainPID={pid}"]
-    lines += ["launch=read", "runs=/usr/bin/dockerd"]
-    lines += [f"ticks={int(started * 100)}", "hertz=100", "now=10000.0", "uptime=1000.0"]
-    lines += [f"watched={watched} {SETTINGS}"] if watched else []
-    return "\n".join([*lines, f"registries={registry_config(reported) if reported is not None else ''}", ""])
+def model(pid: int, reported: tuple[str, ...] | None, watched: float = 0.0) -> ModelHost:
+    """A host whose Docker runs two containers. `watched`: when daemon.json changed, if it exists."""
+    host = running_docker(insecure=reported, pid=pid)
+    if watched:
+        host.write(SETTINGS, "{}", watched)
+    return add_container(add_container(host, "registry", "registry:2.3.0"), "mesos-S0.1", "centos:7.2.1511")
+
+
+def service(pid: int, reported: tuple[str, ...] | None, watched: float = 0.0) -> str:
+    return model(pid, reported, watched).state()
 
 
 # reading
@@ -106,7 +106,12 @@ def test_the_packaged_unit_trusts_no_registry() -> None:
             ("10.0.0.0/8",),
             ("/etc/sysconfig/docker",),
         ),
-        ({PACKAGED: EDITED, "/etc/systemd/system/docker.service": UNIT}, {}, (ADDRESS,), (PACKAGED,)),
+        (
+            {PACKAGED: UNIT, "/etc/systemd/system/docker.service": EDITED},
+            {},
+            (ADDRESS,),
+            ("/etc/systemd/system/docker.service",),
+        ),
         ({"/etc/systemd/system/docker.service": UNIT, PACKAGED: EDITED}, {}, (), ()),
     ],
 )
@@ -125,15 +130,23 @@ def test_the_runbooks_drop_in_is_not_part_of_the_unit() -> None:
 def test_the_report_of_the_daemon_overrides_its_files() -> None:
     settings = json.dumps({KEY: [ADDRESS]})
     assert read_trust(settings=settings).effective == ("127.0.0.0/8",)
-    old = docker_output(
+    old = read_trust(
         settings=settings, reported=None, version="1.11.1", command="/usr/bin/docker daemon --insecure-registry=a:1"
     )
-    assert Trust.read(old).effective == ("a:1", ADDRESS)
+    assert old.effective == ("a:1", ADDRESS)
 
 
-def test_an_unreachable_host_differs_from_one_without_docker() -> None:
-    assert Trust.read(Output(error=HostUnreachable("node2: no route"))).problem == "node2: no route"
-    assert Trust.read(Output("LoadState=not-current\n", "", 0)) == Trust()
+def test_an_unreachable_host_differs_from_one_without_docker(monkeypatch: pytest.MonkeyPatch) -> None:
+    unreachable = Unknown("node2: no route", HostUnreachable("node2: no route"))
+    on_models(monkeypatch, {"node1": without_docker(), "node2": unreachable}.get)
+    trusts = trust.of(Hosts.of(site()).only("node1", "node2"), ADDRESS)
+    assert trusts == {"node1": Trust(), "node2": Trust(problem="node2: no route")}
+
+
+def test_a_flag_in_a_wrapper_prevents_changes() -> None:
+    """A drop-in cannot add flags to it, and the key in daemon.json would keep Docker from starting."""
+    wrapper = {"/usr/local/bin/start": "#!/bin/sh\nexec /usr/bin/dockerd --insecure-registry a:1\n"}
+    assert read_trust({PACKAGED: "[Service]\nExecStart=/usr/local/bin/start\n"}, environment=wrapper).unclear
 
 
 @pytest.mark.parametrize(
@@ -177,10 +190,7 @@ def test_flags_are_read_from_a_command_line() -> None:
 def test_live_restore_is_read_from_the_daemon_first(
     live: bool | None, settings: str | None, command: str, restored: bool
 ) -> None:
-    output = docker_output(settings=settings, command=command, live=bool(live), containers=("/app no centos:7",))
-    if live is None:
-        output = replace(output, stdout=output.stdout.replace("live=false", "live="))
-    current = Trust.read(output)
+    current = read_trust(settings=settings, command=command, live=live, containers=(("app", "no", "centos:7"),))
     assert current.live_restore is restored
     assert bool(current.stopped) is not restored
 
@@ -226,15 +236,11 @@ def test_entries_in_both_places_move_to_the_command_line() -> None:
     assert '"RUNBOOK_INSECURE_REGISTRIES=--insecure-registry b:2"' in str(step_of(File, current).content)
     assert after(step_of(JsonMembers, current), settings) == '{"debug": true}'
     # the drop-in keeps them when the file has lost them
-    again = Trust.read(
-        docker_output({PACKAGED: EDITED, DROPIN: str(step_of(File, current).content)}, settings='{"debug": true}')
-    )
+    again = read_trust({PACKAGED: EDITED, DROPIN: str(step_of(File, current).content)}, settings='{"debug": true}')
     assert again.added == ("b:2",)
     assert step_of(File, again) == step_of(File, current)
     # they return to the file if the flag is removed from the unit
-    freed = Trust.read(
-        docker_output({PACKAGED: UNIT, DROPIN: str(step_of(File, current).content)}, settings='{"debug": true}')
-    )
+    freed = read_trust({PACKAGED: UNIT, DROPIN: str(step_of(File, current).content)}, settings='{"debug": true}')
     content = after(step_of(JsonMembers, freed), '{"debug": true}')
     assert json.loads(content or "")[KEY] == ["b:2", ADDRESS]
     assert Absent(DROPIN) in trust_steps(site(), freed, Mode.APPLY)
@@ -362,13 +368,13 @@ def test_tls_empties_the_list_after_daemon_json_was_removed() -> None:
     assert step_of(DockerWithTrust, settled, tls).plan(service(77, ())) is None
 
 
-@pytest.mark.parametrize(("removed", "restarts"), [(9600.0, True), (9400.0, False)])
+@pytest.mark.parametrize(("removed", "restarts"), [(STARTED + 100, True), (STARTED - 100, False)])
 def test_tls_restarts_an_old_daemon_after_daemon_json_was_removed(removed: float, restarts: bool) -> None:
-    """It started at 9500."""
+    state = model(77, None).mkdir("/etc/docker", modified=removed).state()
     current = read_trust(version="1.11.1", reported=None)
-    change = step_of(DockerWithTrust, current, site(TLS)).plan(f"{service(77, None)}removed={removed}\n")
+    change = step_of(DockerWithTrust, current, site(TLS)).plan(state)
     assert (change is not None) is restarts
-    assert step_of(DockerWithTrust, current).plan(f"{service(77, None)}removed={removed}\n") is None
+    assert step_of(DockerWithTrust, current).plan(state) is None
 
 
 def test_a_byte_order_mark_needs_docker_23() -> None:
@@ -386,17 +392,12 @@ def test_a_byte_order_mark_needs_docker_23() -> None:
 
 
 @pytest.mark.parametrize(("lost", "names"), [(True, True), (False, False)])
-def test_a_removed_file_is_detected_by_its_directory(lost: bool, names: bool, tmp_path: Path) -> None:
+def test_a_removed_file_is_detected_by_its_directory(lost: bool, names: bool) -> None:
     """The time of a directory is that of its last change: without a matching entry, one was removed."""
-    directory = tmp_path / "docker"
-    (directory / "certs.d" / ADDRESS).mkdir(parents=True)
-    (directory / "key.json").touch()
-    if lost:
-        later = time.time() + 60
-        os.utime(directory, (later, later))
-    script = steps._PROBE_REMOVED.format(file=f"{directory}/daemon.json", directory=directory)
-    done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True)
-    assert done.stdout.startswith("removed=") is names
+    host = model(77, None).write("/etc/docker/key.json", "", STARTED + 10)
+    host.mkdir("/etc/docker", modified=STARTED + (70 if lost else 10))
+    change = host.plan(step_of(DockerWithTrust, read_trust(version="1.11.1", reported=None), site(TLS)))
+    assert (change is not None and "a file was removed" in change.diff) is names
 
 
 def test_with_tls_entries_stay_in_one_place_too() -> None:
@@ -434,16 +435,16 @@ def test_an_insecure_registry_needs_no_ca() -> None:
 
 
 def docker(**current: object) -> DockerWithTrust:
-    base = read_trust(containers=("/registry always registry:2.3.0", "/mesos-S0.1  centos:7.2.1511"))
+    base = read_trust(containers=(("registry", "always", "registry:2.3.0"), ("mesos-S0.1", "", "centos:7.2.1511")))
     return docker_service(site(), ADDRESS, replace(base, **current))  # type: ignore[arg-type]
 
 
 def test_a_daemon_that_reports_the_registry_is_not_restarted() -> None:
-    assert docker().plan(service(77, (ADDRESS,), started=100.0, watched=9999.0)) is None
+    assert docker().plan(service(77, (ADDRESS,), watched=CLOCK.now - 1)) is None
 
 
 def test_an_old_client_needs_a_restart_after_a_change() -> None:
-    # `docker info -f` is 1.13's (moby/moby, v1.11.1, api/client/info.go): a client may be older than its daemon
+    # A client of 1.11 shows no registries (moby/moby, v1.11.1, api/client/info.go). A client may be older than its daemon
     change = docker(reported=None, version="20.10.24").plan(service(77, None), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.actions) == ("restart", ("restart",))
@@ -468,13 +469,13 @@ def test_a_restart_before_17_06_is_behind_a_gate() -> None:
     change = docker(version="1.11.1").plan(service(77, None), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.gate) == ("restart", "restart-docker")
-    assert "stops 2 containers: registry (registry:2.3.0), mesos-S0.1 (centos:7.2.1511)" in change.consequence
+    assert "stops 2 containers: mesos-S0.1 (centos:7.2.1511), registry (registry:2.3.0)" in change.consequence
 
 
 def test_an_old_daemon_is_restarted_if_its_files_are_newer() -> None:
     old = docker(version="1.11.1")
-    assert old.plan(service(77, None, started=500.0, watched=9400.0)) is None  # it started at 9500
-    change = old.plan(service(77, None, started=500.0, watched=9600.0))
+    assert old.plan(service(77, None, watched=STARTED - 100)) is None
+    change = old.plan(service(77, None, watched=STARTED + 100))
     assert change is not None
     assert change.actions == ("restart",)
 
@@ -507,7 +508,7 @@ def test_a_changed_command_line_needs_a_restart(current: dict[str, object]) -> N
 
 
 def test_a_restart_without_containers_needs_no_gate() -> None:
-    change = docker(version="1.13.0", containers=()).plan(service(77, ()), frozenset({SETTINGS}))
+    change = docker(version="1.13.0", containers=()).plan(running_docker(insecure=()).state(), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.gate) == ("restart", None)
 
@@ -521,9 +522,7 @@ def test_a_later_drop_in_is_reported() -> None:
 
 
 def test_another_configuration_file_is_reported() -> None:
-    current = Trust.read(
-        docker_output({PACKAGED: UNIT.replace("fd://\n", "fd:// --config-file /etc/docker/other.json\n")})
-    )
+    current = read_trust({PACKAGED: UNIT.replace("fd://\n", "fd:// --config-file /etc/docker/other.json\n")})
     (step,) = trust_steps(site(), current, Mode.APPLY)
     with pytest.raises(StepFailed, match=r"reads /etc/docker/other\.json instead of"):
         step.plan(service(77, ()))
