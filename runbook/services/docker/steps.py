@@ -16,7 +16,6 @@ from dataclasses import dataclass, field, replace
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.docker import UNIT as UNIT
-from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -36,14 +35,14 @@ from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.images import image_step
-from runbook.services.versions.docker_package import installed_docker
+from runbook.services.versions.docker_package import installed_docker, storage_driver
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop
 from runbook.services.versions.steps import gated
 from runbook.services.versions.table import Component, conflict
 from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.site.files import UNKNOWN_SHA256
-from runbook.steps import Package
+from runbook.steps import Package, yum
 from runbook.steps.images import Image, familiar
 from runbook.steps.permissions import ClosedToOthers
 from runbook.steps.units import PackagedUnit, SafePaths
@@ -82,8 +81,7 @@ class DockerPackage(Package):
         if (change := super().plan(state)) is None:
             return None
         host = host_of(state)
-        package = installed_docker(host, self.name)
-        name, installed = (package.name, package.version) if package else (self.name, "")
+        name, installed = installed_docker(host, self.name) or (self.name, "")
         if name != self.name and self.version is None:
             hint = f"set docker.package to {name}; or set docker.version, to replace it"
             raise StepFailed(f"Docker is installed as {name} {installed}, expected {self.name}", hint)
@@ -91,7 +89,8 @@ class DockerPackage(Package):
             hint = "drain the host and remove that Docker, which ends its containers; or take the role docker from it"
             raise StepFailed("Docker runs, but belongs to no package: its replacement cannot be judged", hint)
         hop = Hop(Component.DOCKER, installed, self.version or change.chosen)
-        refuse(None if hop.desired else unknown_newest(self.name, state))
+        if not hop.desired:
+            refuse(unknown_newest(self.name, yum.newest(host, self.name, self.software)))
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.mesos}))
         if hop.current:
@@ -101,8 +100,7 @@ class DockerPackage(Package):
     def _upgrade(self, change: Change, hop: Hop, name: str, host: HostFacts) -> Change:
         """Return the replacement of the installed package `name`, with its gates."""
         docker, workload = DockerRestart.of(host), Workload.of(host)
-        report = host.need(DockerInfo()).values if workload.docker_runs else {}
-        driver, d_type = report.get("Storage Driver", ""), report.get("Supports d_type", "")
+        driver, d_type = storage_driver(host)
         refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver, d_type=d_type))
         is_running = workload.docker_runs or docker.launch.process is not None
         is_unknown = bool(docker.launch.problem) or (is_running and not docker.is_read)

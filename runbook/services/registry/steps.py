@@ -23,7 +23,7 @@ from pathlib import PurePosixPath
 import bcrypt
 
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts import HostFacts
+from runbook.facts import Found, HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
@@ -434,12 +434,14 @@ class DockerWithTrust(PackagedDaemon):
         return _RELOAD.format(negation="!" if self.secure else "", entry=quote(f'"{entry}"'))
 
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
+        changing = [path for path in self.restart_if_newer if path in pending]
+        if changing and not isinstance(host[DockerInfo()], Found):
+            return changing
         reported = None
         if self.unit_on(host).active != "activating":
             reported = host.need(DockerInfo()).insecure_registries
         if reported is None:
             return super()._stale(host, pending) or self._differing_flags(host) or self._removed(host)
-        changing = [path for path in self.restart_if_newer if path in pending]
         if changing or trusts(reported, self.registry) is not self.secure:
             return changing
         return [DROPIN if self.trust.flags else SETTINGS]
