@@ -493,7 +493,7 @@ class Chapter(metaclass=OpensParameterFile):
         if len(self._sections) > 1 or self.may_act or not is_batch() or not (self.number.isdecimal() or expects):
             return
         cache.open()
-        if expects:
+        if expects and not (self._scope.first or self._scope.last):  # a range needs only some of them
             from runbook._released.steps import read_ahead
 
             read_ahead(self.hosts().selected(), self.expected_reads)

@@ -25,6 +25,13 @@ class _PathFact(Fact[T]):
 
     program = FILE_SYSTEM
 
+    @property
+    def arguments(self) -> Sequence[str]:
+        # A path may come from a host's settings. find has no `--`, and would obey one such as `-delete`.
+        if self.path.startswith(("-", "!", "(", ")", ",")):
+            return [f"./{self.path}"]
+        return [self.path]
+
 
 class PathStatus(_PathFact[HostFile]):
     """What is at a path, without its content. Symbolic links are followed."""

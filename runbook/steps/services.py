@@ -28,6 +28,9 @@ STEADY = 2.0
 _UNTIL_BOOT = "enabled-runtime"
 """The UnitFileState after `systemctl enable --runtime`, whose links are gone after the next boot."""
 
+_WITHOUT_PROCESS = (".timer", ".socket", ".path", ".target", ".mount", ".automount", ".swap", ".slice")
+"""The types of units that can be started and have no main process (systemd.unit(5))."""
+
 
 def file_times(paths: Sequence[str]) -> list[AnyFact]:
     """Return the facts that `newer` needs."""
@@ -269,8 +272,11 @@ class Service(_Guarded):
             if action == "stop":  # a JVM exits with 143, which leaves its unit failed
                 lines.append(f"systemctl reset-failed {name} 2>/dev/null || :")
         if starts(change):
+            properties = "ActiveState,SubState,MainPID"
+            if self.name.endswith(_WITHOUT_PROCESS):  # systemd 219-78 fails at a property that the unit lacks
+                properties = "ActiveState"
             lines += [
-                f"{steady()}state() {{ systemctl show -p ActiveState,SubState,MainPID {name}; }}",
+                f"{steady()}state() {{ systemctl show -p {properties} {name}; }}",
                 f"steady state && state | grep -qx ActiveState=active || {{ {status}; exit 1; }}",
             ]
         return "\n".join(lines) + "\n"

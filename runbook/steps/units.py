@@ -59,7 +59,8 @@ class UnitFile:
         files = []
         for file in host.existing(map(FileText, paths)):
             path = host.need(RealPath(file.path))
-            owned = path in packaged or file.path in packaged or host.value(OwningPackage(path)) is not None
+            is_listed = path in packaged or (file.path in packaged and not file.is_link)
+            owned = is_listed or host.value(OwningPackage(path)) is not None
             files.append(cls(path, mask_arguments(file.text) if file.kind == "file" else "", owned))
         return files
 

@@ -17,6 +17,7 @@ from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import emit_progress
+from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
@@ -207,8 +208,12 @@ class HostRun:
         """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
         replaced = False
         for run in self._left:
-            with planning_on(host_of(run.state)):
-                step = self.with_guards(run.step, run.state) if self.with_guards else run.step
+            try:
+                with planning_on(host_of(run.state)):
+                    step = self.with_guards(run.step, run.state) if self.with_guards else run.step
+            except FactUnknown as error:  # the step may concern a daemon, so it must not run without guards
+                self._end(Status.FAILED, error, run)
+                break
             replaced |= step is not run.step
             run.step = step
         return replaced
