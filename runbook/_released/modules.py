@@ -64,7 +64,7 @@ def _moved() -> dict[str, str]:
     return paths
 
 
-MODULES = _moved()
+MODULES = _moved() | {"runbook.remote.read_ahead": "runbook._released.steps"}
 """The present path of each old one. Where the old path is a package now, that package has the module's names."""
 
 

@@ -42,7 +42,9 @@ NAMES: dict[str, dict[str, str]] = {
         **_moved("runbook.steps.command", "Command"),
         **_moved("runbook.steps.files", "CONTENT_CAP Absent Directory EditedFile File Lines put_away"),
         **_moved("runbook.steps.packages", "Package Rpm"),
-        **_moved("runbook.steps.services", "STEADY CommandService Service newer watched"),
+        **_moved("runbook.steps.services", "STEADY CommandService Service"),
+        "newer": "runbook.steps.services:newer by .steps:newer",
+        "watched": "runbook.steps.services:file_times by .steps:watched",
     },
     _DOCKER: {
         **_moved("runbook.chapters", "DockerHosts"),

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from runbook.facts.fact import Fact
-from runbook.remote.engine.step import Step
+from runbook.facts.system import Clock
+from runbook.remote.engine.step import NO_PROBE, Step, host_of
+from runbook.steps import services
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts
     from runbook.site import HostParameters
+
+Reads = Iterable[object]
+"""The result of `Chapter.expected_reads`, which chapters imported from `runbook.remote.read_ahead`."""
 
 
 @property  # type: ignore[misc]
@@ -18,13 +23,31 @@ def queries(step: Step) -> tuple[()]:
     return ()
 
 
-def read_ahead(hosts: Hosts, reads: Callable[[HostParameters], Iterable[object]]) -> None:
+def watched(paths: Sequence[str]) -> str:
+    """Return the part of a probe for `newer`. It prints nothing: the times of the files are facts."""
+    return NO_PROBE
+
+
+def newer(
+    name: str, state: str, started: float, pending: frozenset[str], paths: Sequence[str], *, since_boot: bool = True
+) -> list[str]:
+    """Like its successor, for the `state` of a step. With `since_boot`, `started` is in seconds since the boot."""
+    if not paths:
+        return []
+    host = host_of(state)
+    host.load(services.file_times(paths))
+    if since_boot:
+        started += host.need(Clock()).booted
+    return services.newer(name, host, started, pending, paths)
+
+
+def read_ahead(self: Hosts, reads: Callable[[HostParameters], Reads]) -> None:
     """Fetch the facts among `reads`, and those of the steps there, in one execution. Scripts are left out."""
-    members = {member.name: member for member in hosts}
-    hosts.examine(lambda host: host.load(_facts_of(reads(members[host.name]))))
+    members = {member.name: member for member in self}
+    self.examine(lambda host: host.load(_facts_of(reads(members[host.name]))))
 
 
-def _facts_of(reads: Iterable[object]) -> Iterable[Fact[object]]:
+def _facts_of(reads: Reads) -> Iterable[Fact[object]]:
     for read in reads:
         if isinstance(read, Step):
             yield from read.needed_facts
