@@ -38,9 +38,14 @@ def unit_shown(active: str, load: str = "loaded") -> Fetched:
 
 
 def files_shown(files: Mapping[str, str | None]) -> Fetched:
-    """Return the output of `FETCH_FILES`. None is a file that does not exist."""
-    texts = {path: text for path, text in files.items() if text} | {"/proc/uptime": "1.00 1.00\n"}
-    parts = (f"{path}\0{part}\0" for path, text in texts.items() for part in text.removesuffix("\0").split("\0"))
+    """Return the output of a script of `facts/paths.py` for these files. None is a file that does not exist."""
+    words = []
+    for path, text in {**files, "/proc/uptime": "1.00 1.00\n"}.items():
+        if text is not None:
+            words += ["status", f"f:644:root:root:0:0:{len(text.encode())}:1:1:1:1:{path}"]
+        for part in text.removesuffix("\0").split("\0") if text else ():
+            words += [path, part]
+    parts = (f"{word}\0" for word in words)
     errors = (f"grep: {path}: No such file or directory\n" for path, text in files.items() if text is None)
     return Fetched(0, base64.encodebytes("".join(parts).encode()).decode(), "".join(errors))
 

@@ -23,7 +23,7 @@ from runbook.export.reading.survey import ask, survey_of
 from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.facts.listeners import ListeningSockets
-from runbook.facts.processes import Processes
+from runbook.facts.processes import Environments, Processes
 from runbook.facts.system import ReaderId
 from runbook.remote.hosts import Hosts
 from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest
@@ -137,10 +137,11 @@ def test_a_port_on_loopback_is_not_offered_and_a_starting_task_proves_nothing() 
 def slave_with(sockets: str) -> dict[type, Printed]:
     """Return the answers of a slave without Docker, on which process 10 is the executor of the task a.1."""
     parents = {59: 1, 10: 1, 11: 10, 12: 11}
-    files = {f"/proc/{pid}/stat": f"{pid} (x) S {parent} 0" for pid, parent in parents.items()}
+    files = {f"/proc/{pid}/stat": f"{pid} (x) S {parent}{' 0' * 18}" for pid, parent in parents.items()}
     return NO_DOCKER | {
         ReaderId: Fetched(0, "0\n"),
-        Processes: files_shown(files | {"/proc/10/environ": "A=b\0MESOS_TASK_ID=a.1\0"}),
+        Processes: files_shown(files),
+        Environments: files_shown({"/proc/10/environ": "A=b\0MESOS_TASK_ID=a.1\0"}),
         ListeningSockets: Fetched(0, f"Netid State\n{sockets}"),
     }
 

@@ -1,4 +1,4 @@
-"""Probes that share their queries print what they print alone, with fewer processes."""
+"""Facts that are fetched together have the answers that they have alone, and cost fewer processes."""
 
 from __future__ import annotations
 
@@ -8,58 +8,64 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost, one_line
+from local_host import LocalHost
 
-from runbook.remote.engine.step import Step
-from runbook.remote.queries import probe_pieces, setups
-from runbook.remote.ssh.shell import Piece, shared, shared_value
-from runbook.steps import File, Package, Service
-from runbook.steps.images import Image
+from runbook.facts import Found, Missing
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileDigest, FileText, WrongLabel
+from runbook.facts.images import InspectedImage
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.units import Unit
+from runbook.remote.ssh.shell import Piece, question
 
 Calls = Callable[..., list[str]]
 
 RPM = """\
-format=$3; shift 3; status=0
+shift 3; status=0
 for name; do
-  case $format in (*NAME*) suffix="  $name";; (*) suffix=;; esac
   case $name in
     (missing) echo "package $name is not installed"; status=1;;
-    (kernel) echo "3.10-1$suffix"; echo "3.10-2$suffix";;
-    (*) echo "1.0-${#name}$suffix";;
+    (kernel) echo "$name 3.10-1 1"; echo "$name 3.10-2 2";;
+    (*) echo "$name 1.0-${#name} 1";;
   esac
 done
 exit $status"""
 SYSTEMCTL = """\
-properties=$3; shift 3
+shift 2
 for name; do
-  name=${name%.service}
   [ "$name" != broken ] || { echo 'no bus' >&2; exit 1; }
   [ "$name" != alias ] || name=primary
-  echo "MainPID=${#name}"
-  case $properties in (Id,*) echo "Id=$name.service";; esac
-  printf 'LoadState=loaded\\nUnitFileState=\\n\\n'
+  printf 'MainPID=%s\\nId=%s.service\\nLoadState=loaded\\nActiveState=active\\n\\n' "${#name}" "$name"
 done"""
 DOCKER = """\
-[ "$1" = inspect ] || exit 0
-shift 5; status=0
-for tag; do if [ "$tag" = missing:1 ]; then status=1; else echo "sha256:$tag []"; fi; done
-exit $status"""
+comma=; printf '['
+for word; do
+  case $word in
+    (missing:1) echo ']'; echo "Error: No such image: $word" >&2; exit 1;;
+    (*:1) printf '%s{"Id": "sha256:%s", "RepoTags": ["%s"], "Config": {}}' "$comma" "${word%:1}" "$word"; comma=,;;
+  esac
+done
+echo ']'"""
+RESTORECON = """\
+for p; do
+  case $p in (*/wrong) echo "restorecon reset $p context system_u:object_r:tmp_t:s0->system_u:object_r:etc_t:s0";; esac
+done"""
 
 
 @pytest.fixture
 def calls(host: LocalHost, program: Callable[[str, str], None], tmp_path: Path) -> Calls:
-    """Compare the probes of steps, alone and together. Return the calls of the given programs when together."""
+    """Compare facts, alone and together. Return the calls of the given programs when together."""
     log = tmp_path / "calls"
 
-    def compare(steps: Sequence[Step], **programs: str) -> list[str]:
+    def compare(facts: Sequence[AnyFact], **programs: str) -> list[str]:
         for name, text in programs.items():
             program(name, f"echo {name} >> {log}\n{text}")
-        alone = host.run(*(Piece(str(n), step.probe(), short=True) for n, step in enumerate(steps)))
-        assert len(alone) == len(steps)
+        alone = [host.facts()[fact] for fact in facts]
+        assert any(isinstance(answer, Found | Missing) for answer in alone), alone
         log.write_text("")
-        shared = setups([step.queries for step in steps])
-        pieces = (Piece(str(n), step.probe(), short=True, setup=shared[n]) for n, step in enumerate(steps))
-        assert host.run(*pieces) == alone
+        together = host.facts()
+        together.load(facts)
+        assert [together[fact] for fact in facts] == alone
         return log.read_text().split()
 
     return compare
@@ -69,67 +75,56 @@ def real(*names: str) -> dict[str, str]:
     return {name: f'exec {shutil.which(name)} "$@"' for name in names}
 
 
-def files(directory: Path, *names: str) -> list[Step]:
+def files(directory: Path, *names: str) -> list[str]:
     for name in names:
         (directory / name).write_text(name)
-    return [File(str(directory / name), "a") for name in names]
+    return [str(directory / name) for name in names]
 
 
-def test_files_cost_one_stat_and_one_hash(calls: Calls, tmp_path: Path) -> None:
-    os.mkfifo(tmp_path / "fifo")
-    (tmp_path / "link").symlink_to("a")
-    others = [File(str(tmp_path / name), "") for name in ("fifo", "link", "absent", "bin")]
-    steps = [*others, *files(tmp_path, "a", "aa", "b.conf"), one_line(str(tmp_path / "a"), "x")]
-    assert calls(steps, **real("stat", "sha256sum")) == ["stat", "sha256sum"]
+def test_files_cost_one_find_and_one_grep(calls: Calls, tree: Path) -> None:
+    os.mkfifo(tree / "fifo")
+    (tree / "link").symlink_to("a")
+    (tree / "directory").mkdir()
+    others = [str(tree / name) for name in ("fifo", "link", "absent", "directory")]
+    paths = [*others, *files(tree, "a", "aa", "b.conf")]
+    assert calls([*map(FileText, paths)], **real("find", "grep")) == ["find", "grep"]
 
 
-def test_paths_that_need_quotes_are_probed_alone(calls: Calls, tmp_path: Path) -> None:
-    assert len(calls(files(tmp_path, "a", "b", "*", "a\n", "a\\b", "$(exit)"), **real("sha256sum"))) == 1 + 4
+def test_paths_that_need_quotes_cost_one_hash(calls: Calls, tree: Path) -> None:
+    paths = files(tree, "a", "b", "*", "a\n", "a\\b", "$(exit)")
+    assert calls([*map(FileDigest, paths)], **real("sha256sum")) == ["sha256sum"]
 
 
 @pytest.mark.parametrize(("name", "count"), [("right", 1), ("wrong", 3)])
-def test_a_wrong_label_is_reported_for_its_file(calls: Calls, tmp_path: Path, name: str, count: int) -> None:
-    restorecon = 'for p; do case $p in (*/wrong) echo "restorecon reset $p";; esac; done'
-    assert calls(files(tmp_path, "a", name), selinuxenabled=":", restorecon=restorecon).count("restorecon") == count
+def test_a_wrong_label_is_reported_for_its_file(
+    calls: Calls, host: LocalHost, tree: Path, name: str, count: int
+) -> None:
+    labels = [*map(WrongLabel, files(tree, "a", name))]
+    assert calls(labels, selinuxenabled=":", restorecon=RESTORECON).count("restorecon") == count
+    wrong = [("system_u:object_r:tmp_t:s0", "system_u:object_r:etc_t:s0")]
+    assert host.facts().existing(labels) == (wrong if name == "wrong" else [])
 
 
-def test_installed_packages_cost_one_rpm(calls: Calls) -> None:
-    assert len(calls([*map(Package, ("mesos", "missing", "kernel", "os"))], rpm=RPM)) == 1 + 1
+def test_packages_cost_one_rpm(calls: Calls) -> None:
+    assert calls([*map(InstalledPackage, ("mesos", "missing", "kernel", "os"))], rpm=RPM) == ["rpm"]
 
 
-@pytest.mark.parametrize(("name", "count"), [("marathon", 1), ("alias", 2), ("broken", 3)])
-def test_units_cost_one_systemctl_if_it_names_all(calls: Calls, name: str, count: int) -> None:
-    assert len(calls([Service("rsyslog"), Service(name)], systemctl=SYSTEMCTL)) == count
+@pytest.mark.parametrize(("name", "count"), [("marathon", 1), ("alias", 1), ("broken", 3)])
+def test_units_cost_one_systemctl_if_it_shows_all(calls: Calls, name: str, count: int) -> None:
+    assert len(calls([Unit("rsyslog"), Unit(name)], systemctl=SYSTEMCTL)) == count
 
 
-@pytest.mark.parametrize(("tag", "count"), [("a:1", 1), ("missing:1", 5)])
+@pytest.mark.parametrize(("tag", "count"), [("a:1", 1), ("missing:1", 2)])
 def test_images_cost_one_docker_if_all_exist(calls: Calls, tag: str, count: int) -> None:
-    assert len(calls([Image(name, Path("a.tar"), "0" * 64) for name in (tag, "b:1")], docker=DOCKER)) == count
-
-
-def together(host: LocalHost, *scripts: str) -> list[tuple[str, str, int | None]]:
-    frames = host.run(*probe_pieces({str(n): (script, ()) for n, script in enumerate(scripts)}))
-    return [(frame.out, frame.err, frame.status) for frame in frames.values()]
-
-
-def test_a_shared_command_runs_once_also_within_another(host: LocalHost, tmp_path: Path) -> None:
-    command = f"echo run >> {tmp_path}/runs; echo 'a  *'"
-    outer = shared(f"{shared(command)} | tr a b")
-    outputs = together(host, outer, outer, f'v={shared_value(command)}; echo "$v"')
-    assert outputs == [("b  *\n", "", 0), ("b  *\n", "", 0), ("a  *\n", "", 0)]
-    assert (tmp_path / "runs").read_text() == "run\n"
-
-
-def test_a_shared_command_that_fails_does_so_in_each_probe(host: LocalHost) -> None:
-    script = shared("echo half; echo broken >&2; exit 3")
-    assert together(host, script, script) == [("half\n", "broken\n", 3)] * 2
+    assert len(calls([InspectedImage(tag), InspectedImage("b:1")], docker=DOCKER)) == count
 
 
 @pytest.mark.parametrize(("state", "address"), [("active", "usual"), ("inactive", "unix:///run/docker-is-stopped")])
-def test_a_shared_command_does_not_start_a_stopped_docker(
+def test_a_probe_does_not_start_a_stopped_docker(
     host: LocalHost, program: Callable[[str, str], None], state: str, address: str
 ) -> None:
     host.environment["DOCKER_HOST"] = "usual"
     program("systemctl", f"echo active; echo {state}; [ {state} = active ]")
     program("docker", 'echo "$DOCKER_HOST"')
-    assert together(host, shared("docker info"), shared("docker info")) == [(f"{address}\n", "", 0)] * 2
+    frame = host.run(Piece("probe", question("docker info"), short=True))["probe"]
+    assert (frame.out, frame.err, frame.status) == (f"{address}\n", "", 0)

@@ -9,17 +9,20 @@ from dataclasses import dataclass
 import pytest
 from fleet import Fleet
 from given_facts import printing
+from model_host import ModelHost, on_models
 
 from runbook.errors import ApplyFailed
-from runbook.facts import HostFacts
+from runbook.facts import Unknown
 from runbook.facts.files import FileText
-from runbook.remote.engine.step import Change, FactStep, ProbedState
+from runbook.facts.units import Unit
+from runbook.remote.engine.step import Change, ProbedState, Step, host_of
 from runbook.remote.modes import Mode, Status
 from runbook.services.guarding.step import JudgedStep
+from runbook.steps import Service
 
 
 @dataclass(frozen=True)
-class Note(FactStep):
+class Note(Step):
     """The file `note` has a text. `command` writes it."""
 
     text: str
@@ -33,8 +36,8 @@ class Note(FactStep):
     def needed_facts(self) -> Sequence[FileText]:
         return (FileText("note"),)
 
-    def plan_from(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        note = host.value(FileText("note"))
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        note = host_of(state).value(FileText("note"))
         return None if note and note.text == self.text else Change("write")
 
     def script(self, change: Change) -> str:
@@ -66,6 +69,15 @@ def test_a_step_under_the_guards_of_a_daemon_keeps_its_facts(fleet: Fleet) -> No
     with fleet.hosts(Mode.APPLY) as hosts:
         (result,) = hosts.only("node1").apply([JudgedStep(Note("a"), judge=Note("b"))])
     assert result.status is Status.CHANGED
+
+
+def test_a_service_that_may_be_a_daemon_fails_by_itself_if_its_unit_is_unknown(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    on_models(monkeypatch, lambda name: ModelHost(given={Unit: Unknown("no bus")}).write("note", "a"))
+    with fleet.hosts(Mode.APPLY) as hosts, pytest.raises(ApplyFailed, match="could not ask systemd: no bus") as failure:
+        hosts.apply([Note("a"), Service("anything"), Note("b")])
+    assert [result.status for result in failure.value.result] == [Status.OK, Status.FAILED, Status.SKIPPED]
 
 
 def test_a_copy_of_the_state_is_plain_text() -> None:

@@ -1,111 +1,83 @@
-# What probes print of a directory {tree}, run by real shells. `tree` lists its content: a file by its text, a link by
+# What steps find in a directory {tree}, read by real shells. `tree` lists its content: a file by its text, a link by
 # `-> target`, a directory by its members. `programs` are doubles on the PATH, by their scripts. {me} and {us} are the user
-# and group of the test, {uid} and {gid} their numbers. In `state`, # stands for any number.
+# and group of the test.
+#
+# `plans` is the summary of the change, or null; `shows` a part of its diff. `fails` is a part of the error. `asks` are the
+# classes of the step's facts. `state` is what its probe prints; # stands for any number.
 
 file-absent:
-  step: {File: {path: "{tree}/zk", content: "a\n"}}
+  step: {File: {path: "{tree}/zk", content: "a\n", owner: "{me}", group: "{us}"}}
   tree: {}
-  state: "kind=absent\n"
+  plans: create
 
-file-as-desired-has-no-content:
-  step: {File: {path: "{tree}/zk", content: "a\n"}}
+file-as-desired:
+  step: {File: {path: "{tree}/zk", content: "a\n", owner: "{me}", group: "{us}"}}
   tree: {zk: "a\n"}
-  state: &a |
-    kind=file
-    mode=644
-    owner={me}
-    group={us}
-    uid={uid}
-    gid={gid}
-    size=2
-    sha256=87428fc522803d31065e7bce3cf03fe475096631e5e07bbd7a0fde60c4cf25c7
+  plans: null
 
 file-with-another-content:
-  step: {File: {path: "{tree}/zk", content: "b\n"}}
+  step: {File: {path: "{tree}/zk", content: "b\n", owner: "{me}", group: "{us}"}}
   tree: {zk: "a\n"}
-  state: |
-    kind=file
-    mode=644
-    owner={me}
-    group={us}
-    uid={uid}
-    gid={gid}
-    size=2
-    sha256=87428fc522803d31065e7bce3cf03fe475096631e5e07bbd7a0fde60c4cf25c7
-    content=YQo=
+  plans: replace content
+  shows: "-a\n+b\n"
 
 file-secret-never-has-its-content:
-  step: {File: {path: "{tree}/zk", content: "b\n", secret: true}}
+  step: {File: {path: "{tree}/zk", content: "b\n", secret: true, owner: "{me}", group: "{us}"}}
   tree: {zk: "a\n"}
-  state: *a
+  plans: replace content
+  shows: (secret content)
+  asks: [PathStatus, WrongLabel, FileDigest]
 
 file-empty:
-  step: {File: {path: "{tree}/zk", content: "b\n"}}
+  step: {File: {path: "{tree}/zk", content: "b\n", owner: "{me}", group: "{us}"}}
   tree: {zk: ""}
-  state: |
-    kind=file
-    mode=644
-    owner={me}
-    group={us}
-    uid={uid}
-    gid={gid}
-    size=0
-    sha256=e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
-    content=
+  plans: replace content
+  shows: "@@ -0,0 +1 @@"
 
 file-is-a-link:
-  step: {File: {path: "{tree}/zk", content: "b\n"}}
+  step: {File: {path: "{tree}/zk", content: "b\n", owner: "{me}", group: "{us}"}}
   tree: {zk: '-> a\tb c', 'a\tb c': "b\n"}
-  state: "kind=link\ntarget=a\\tb c\n"
+  fails: is a symbolic link to a\tb c
 
 file-is-a-dangling-link:
-  step: {File: {path: "{tree}/zk", content: "b\n"}}
+  step: {File: {path: "{tree}/zk", content: "b\n", owner: "{me}", group: "{us}"}}
   tree: {zk: "-> nowhere"}
-  state: "kind=link\ntarget=nowhere\n"
+  fails: is a symbolic link to nowhere
 
 file-is-a-directory:
-  step: {File: {path: "{tree}/zk", content: "b\n"}}
+  step: {File: {path: "{tree}/zk", content: "b\n", owner: "{me}", group: "{us}"}}
   tree: {zk: {}}
-  state: "kind=directory\n"
+  fails: is not a file but directory
 
 file-with-a-name-to-fear:
-  step: {File: {path: "{tree}/it's $HOME `id` \"\n\té", content: "a\n"}}
+  step: {File: {path: "{tree}/it's $HOME `id` \"\n\té", content: "a\n", owner: "{me}", group: "{us}"}}
   tree: {"it's $HOME `id` \"\n\té": "a\n"}
-  state: *a
+  plans: null
 
 lines-bring-the-content-back:
   step: {Lines: {path: "{tree}/zk", lines: [["a", "a"]]}}
   tree: {zk: "a\n"}
-  state: |
-    kind=file
-    mode=644
-    owner={me}
-    group={us}
-    uid={uid}
-    gid={gid}
-    size=2
-    sha256=87428fc522803d31065e7bce3cf03fe475096631e5e07bbd7a0fde60c4cf25c7
-    content=YQo=
+  plans: null
 
 directory-absent:
-  step: {Directory: {path: "{tree}/d"}}
+  step: {Directory: {path: "{tree}/d", owner: "{me}", group: "{us}"}}
   tree: {}
-  state: "kind=absent\n"
+  plans: create
 
 directory:
-  step: {Directory: {path: "{tree}/d"}}
+  step: {Directory: {path: "{tree}/d", owner: "{me}", group: "{us}"}}
   tree: {d: {}}
-  state: &d "kind=directory\nmode=755\nowner={me}\ngroup={us}\nuid={uid}\ngid={gid}\n"
+  plans: null
 
 directory-behind-a-link:
-  step: {Directory: {path: "{tree}/l"}}
+  step: {Directory: {path: "{tree}/l", owner: "{me}", group: "{us}"}}
   tree: {l: "-> d", d: {}}
-  state: *d
+  plans: null
 
 directory-is-a-file:
-  step: {Directory: {path: "{tree}/d"}}
+  step: {Directory: {path: "{tree}/d", owner: "{me}", group: "{us}"}}
   tree: {d: x}
-  state: "kind=other\n"
+  fails: exists and is not a directory
 
 package-installed:
   step: {Package: {name: bash}}
@@ -143,7 +115,7 @@ service:
   tree: {}
   programs:
     systemctl: |
-      [ "$*" = "show -p Id,LoadState,ActiveState,SubState,UnitFileState,MainPID,ActiveEnterTimestampMonotonic,NeedDaemonReload no-such-unit" ] || exit 1
+      [ "$*" = "show -- no-such-unit" ] || exit 1
       echo "MainPID=1
       ActiveEnterTimestampMonotonic=12345
       LoadState=loaded
@@ -151,46 +123,40 @@ service:
       SubState=running
       UnitFileState=enabled
       NeedDaemonReload=no"
-  state: |
-    MainPID=1
-    ActiveEnterTimestampMonotonic=12345
-    LoadState=loaded
-    ActiveState=active
-    SubState=running
-    UnitFileState=enabled
-    NeedDaemonReload=no
+  plans: null
 
 service-with-watched-files:
   step: {Service: {name: no-such-unit, restart_if_newer: ["{tree}/a b", "{tree}/absent"]}}
   tree: {"a b": x}
-  programs: {systemctl: "echo MainPID=1"}
-  state: "MainPID=1\nticks=#\nhertz=100\nnow=#\nuptime=#\nwatched_at=#\nwatched=# {tree}/a b\n"
+  programs: {systemctl: "printf '%s\\n' MainPID=1 LoadState=loaded ActiveState=active UnitFileState=enabled"}
+  plans: restart
+  shows: "older than {tree}/a b\n"
 
 service-without-a-main-process:
   step: {Service: {name: no-such-unit, restart_if_newer: ["{tree}/absent"]}}
   tree: {}
-  programs: {systemctl: "echo MainPID=0"}
-  state: "MainPID=0\nnow=#\nuptime=#\nwatched_at=#\n"
+  programs: {systemctl: "printf '%s\\n' MainPID=0 LoadState=loaded ActiveState=active UnitFileState=enabled"}
+  plans: null
 
 command-service-without-a-pid-file:
   step: &service {CommandService: {name: zk, start: [x], stop: [x], pid_file: "{tree}/pid", process: QuorumPeerMain}}
   tree: {}
-  state: "pid=\n"
+  plans: start
 
 command-service-with-an-empty-pid-file:
   step: *service
   tree: {pid: ""}
-  state: "pid=\n"
+  plans: start
 
 command-service-whose-pid-file-names-another-program:
   step: *service
   tree: {pid: "1"}
-  state: "pid=\n"
+  plans: start
 
 command-service-whose-pid-file-is-nonsense:
   step: *service
   tree: {pid: "self/../1\n2\n"}
-  state: "pid=\n"
+  plans: start
 
 command-that-holds:
   step: {Command: {name: c, probe_script: "echo out; printf '%s\n' 'er\\r' >&2; true", command: x}}

@@ -6,12 +6,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from model_host import ModelHost
 from notebook_runs import SITE
 
 from runbook.remote.engine.step import Change
 from runbook.site import Site
 from runbook.steps import Package, Service
-from runbook.steps.daemons import PROGRAMS, roles_of_service
+from runbook.steps.daemons import roles_of_unit
 
 
 @pytest.mark.parametrize(
@@ -28,7 +29,7 @@ from runbook.steps.daemons import PROGRAMS, roles_of_service
     ],
 )
 def test_names(step: Service | Package, roles: str) -> None:
-    assert list(step.unguarded_roles(Site.load(SITE), "")) == roles.split()
+    assert list(step.unguarded_roles(Site.load(SITE), ModelHost().state())) == roles.split()
 
 
 @pytest.mark.parametrize(
@@ -42,16 +43,14 @@ def test_names(step: Service | Package, roles: str) -> None:
         ("mesos-master", ("mesos_master",)),
     ],
 )
-def test_a_unit_is_recognised_by_its_process(tmp_path: Path, words: str, roles: tuple[str, ...]) -> None:
-    for name, text in {"1/comm": "wrapper\n", "1/task/1/children": "2 ", "2/comm": f"{words.split()[0]}\n"}.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(text)
-    (tmp_path / "2" / "cmdline").write_text(words.replace(" ", "\0") + "\0")
-    (tmp_path / "1" / "exe").symlink_to("/bin/sh")
+def test_a_unit_is_recognised_by_its_process(words: str, roles: tuple[str, ...]) -> None:
+    host = ModelHost().run(1, "wrapper", program="/bin/sh", parent=0).run(2, *words.split(), parent=1)
     for main in (1, 2):
-        script = f"unit=MainPID={main}\n{PROGRAMS.replace('/proc/', './')}"
-        output = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, text=True)
-        assert roles_of_service(output, "anything") == roles
+        assert roles_of_unit(host.unit("anything", main).facts(), "anything") == roles
+
+
+def test_a_unit_is_recognised_by_its_primary_name() -> None:
+    assert roles_of_unit(ModelHost().unit("alias", id="marathon.service").facts(), "alias") == ("marathon",)
 
 
 @pytest.mark.parametrize(("version", "status"), [(None, 1), ("2-1", 1), ("2-1", 0)])

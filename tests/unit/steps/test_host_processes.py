@@ -9,9 +9,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS
+from local_host import PRESENT, SHELLS, LocalHost
+from model_host import ModelHost
 
-from runbook.remote.probes import HOST_PROCESSES, listeners
+from runbook.facts.listeners import listeners
+from runbook.remote.probes import HOST_PROCESSES
 from runbook.steps import CommandService
 
 
@@ -48,7 +50,8 @@ def test_a_process_in_a_container_is_not_the_daemon(
     tmp_path: Path, options: tuple[str, ...], root: str, is_daemon: bool
 ) -> None:
     word = f"daemon-{uuid.uuid4().hex}"
-    pid_of = CommandService("x", (), (), f"{tmp_path}/pid", word).functions + "pid_of\n"
+    service = CommandService("x", (), (), f"{tmp_path}/pid", word)
+    pid_of = service.functions + "pid_of\n"
     command = ["unshare", "--map-root-user", *options, sys.executable, "-c", CHROOTED, root, word]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -56,10 +59,12 @@ def test_a_process_in_a_container_is_not_the_daemon(
         (tmp_path / "pid").write_text(pid)
         for shell in PRESENT:
             assert output(f"{pid_of}host_processes {word}", shell).split().count(pid) == (2 if is_daemon else 0)
+            assert (service.process_on(LocalHost(shell, tmp_path).facts()) is not None) is is_daemon
         process.communicate("\n")
 
 
 def test_a_listener_in_a_container_is_not_the_daemon() -> None:
-    own, contained = listeners("listen=2181 7 java Main\nlisten=2888 8 java Main\ncontained=8\n") or ()
+    host = ModelHost().run(7, "java", "Main").run(8, "java", "Main", in_container=True).listen(2181, 7).listen(2888, 8)
+    own, contained = listeners(host.facts(), (2181, 2888))
     assert (own.is_daemon("Main"), contained.is_daemon("Main")) == (True, False)
     assert str(contained) == "pid 8 (java Main) in a container"

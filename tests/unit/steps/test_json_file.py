@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import base64
 import json
 from pathlib import Path
 from typing import Any
 
 import pytest
 from local_host import LocalHost
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
 from runbook.steps.json_file import JsonMembers
 
 PATH = "/etc/docker/daemon.json"
@@ -26,10 +25,10 @@ CURRENT = """\
 
 
 def state(content: bytes | None) -> str:
-    if content is None:
-        return "kind=absent\n"
-    encoded = base64.b64encode(content).decode()
-    return f"kind=file\nsize={len(content)}\nsha256={sha256(content)}\ncontent={encoded}\n"
+    host = ModelHost()
+    if content is not None:
+        host.write(PATH, content)
+    return host.state()
 
 
 def edited(step: JsonMembers, content: str | None) -> dict[str, Any] | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import itertools
 import os
 import re
@@ -16,9 +15,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from local_host import ME, MY_GROUP, LocalHost, one_line
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
 from runbook.remote.engine.step import Step
 from runbook.remote.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
@@ -456,8 +455,7 @@ def lines_of(content: bytes) -> list[bytes]:
 
 
 def lines_state(content: bytes) -> str:
-    encoded = base64.b64encode(content).decode()
-    return f"kind=file\nsize={len(content)}\nsha256={sha256(content)}\ncontent={encoded}\n"
+    return ModelHost().write("/etc/file", content).state()
 
 
 # directories

@@ -1,8 +1,7 @@
-"""What the probes of steps print of a directory, run by this machine's shells (golden/probes.yml)."""
+"""What steps find in a directory, read by this machine's shells (golden/probes.yml)."""
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -12,6 +11,8 @@ import pytest
 import yaml
 from local_host import ME, MY_GROUP, LocalHost
 from test_steps_golden import GOLDEN, step_of
+
+from runbook.errors import StepFailed
 
 PROBES: Mapping[str, dict[str, Any]] = yaml.safe_load((GOLDEN / "probes.yml").read_text())
 
@@ -39,17 +40,29 @@ def filled(data: Any, values: Mapping[str, str]) -> Any:
 
 
 @pytest.mark.parametrize("name", PROBES)
-def test_a_probe_prints_the_state_and_changes_nothing(
+def test_a_reading_finds_the_state_and_changes_nothing(
     host: LocalHost, tree: Path, program: Callable[[str, str], None], name: str
 ) -> None:
-    values = {"tree": str(tree), "me": ME, "us": MY_GROUP, "uid": str(os.getuid()), "gid": str(os.getgid())}
+    values = {"tree": str(tree), "me": ME, "us": MY_GROUP}
     case = filled(PROBES[name], values)
     plant(tree, case["tree"])
     for double, text in case.get("programs", {}).items():
         program(double, text)
     before = sorted(tree.rglob("*"))
-    state = host.probe(step_of(case))
-    expected = r"[0-9]+(\.[0-9]+)?".join(map(re.escape, case["state"].split("#")))
-    assert re.fullmatch(expected, state), state
+    assert case.keys() & {"state", "plans", "fails"}
+    step = step_of(case)
+    state = host.probe(step)
+    if "state" in case:
+        expected = r"[0-9]+(\.[0-9]+)?".join(map(re.escape, case["state"].split("#")))
+        assert re.fullmatch(expected, state), state
+    if "asks" in case:
+        assert [type(fact).__name__ for fact in step.needed_facts] == case["asks"]
+    if "fails" in case:
+        with pytest.raises(StepFailed, match=re.escape(case["fails"])):
+            step.plan(state)
+    if "plans" in case:
+        change = step.plan(state)
+        assert (change and change.summary) == case["plans"]
+        assert case.get("shows", "") in (change.diff if change else "")
     assert sorted(tree.rglob("*")) == before
     assert not host.state.exists()

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from drift_host import DriftHost, Rooted
-from local_host import PRESENT, SHELLS, LocalHost
+from given_facts import printing
+from local_host import LocalHost
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
+from runbook.facts.fact import Fetched
+from runbook.facts.files import RealPath
+from runbook.facts.packages import ChangedFiles
 from runbook.remote.engine.step import Change
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.docker.steps import DOCUMENTS_COMMAND
-from runbook.steps.units import HIDE, PackagedUnit, SafePaths, command_probe, other_command
+from runbook.steps.units import PackagedUnit, SafePaths
 
 UNIT = "[Service]\nExecStart=/usr/bin/dockerd -H fd://\n"
 PACKAGED = "/usr/lib/systemd/system/docker.service"
@@ -23,16 +25,36 @@ DROP_INS = "/etc/systemd/system/docker.service.d"
 STEP = PackagedUnit("docker", "docker-engine", own=(f"{DROP_INS}/runbook-registry.conf",), allowed=("proxy.conf",))
 
 
-@pytest.fixture
-def shell() -> str:
-    """The oldest shell of this machine. One test runs in each."""
-    return PRESENT[-1]
+class Node(ModelHost):
+    """A host whose unit of Docker follows from the files that it gets."""
+
+    def file(self, path: str, text: str, *, owned: bool = False) -> None:
+        self.write(path, text)
+        if owned:
+            self.owners[path] = "docker-engine"
+        if path.endswith(".conf"):
+            self.shows(drop_ins=(*self.units["docker"].drop_ins, path))
+        else:
+            self.shows(fragment=path)
+
+    def shows(self, **state: object) -> None:
+        self.units["docker"] = replace(self.units["docker"], **state)
+
+    def link(self, path: str, target: str) -> None:
+        self.files[path] = replace(self.files[target], path=path, is_link=True)
+        self.given[RealPath(path)] = target
+
+    def verifies(self, line: str) -> None:
+        """Let `rpm -V` print this line."""
+        rpm = printing({ChangedFiles: Fetched(0, f"{line}\nverified 1\n")})
+        self.given[ChangedFiles] = rpm.value
 
 
 @pytest.fixture
-def node(tmp_path: Path, shell: str) -> DriftHost:
+def node() -> Node:
     """A host with Docker's packaged unit."""
-    node = DriftHost(LocalHost(shell, tmp_path / "state"), tmp_path)
+    node = Node()
+    node.install("docker-engine", "1.11.1-1").unit("docker")
     node.file(PACKAGED, UNIT, owned=True)
     return node
 
@@ -43,7 +65,7 @@ def kept(change: Change | None) -> Change:
     return change
 
 
-def test_drop_ins_of_runbook_package_and_parameters_are_accepted(node: DriftHost) -> None:
+def test_drop_ins_of_runbook_package_and_parameters_are_accepted(node: Node) -> None:
     node.file(f"{DROP_INS}/runbook-registry.conf", "[Service]\n")
     node.file(f"{DROP_INS}/proxy.conf", "[Service]\n")
     node.file("/usr/lib/systemd/system/docker.service.d/vendor.conf", "[Service]\n", owned=True)
@@ -51,26 +73,26 @@ def test_drop_ins_of_runbook_package_and_parameters_are_accepted(node: DriftHost
 
 
 @pytest.mark.parametrize("directory", [DROP_INS, "/run/systemd/system/docker.service.d"])
-def test_a_foreign_drop_in_is_named_with_its_text(node: DriftHost, directory: str) -> None:
+def test_a_foreign_drop_in_is_named_with_its_text(node: Node, directory: str) -> None:
     node.file(f"{directory}/tcp.conf", "[Service]\nExecStart=\nExecStart=/usr/bin/dockerd -H tcp://0.0.0.0:2375\n")
     change = kept(node.plan(STEP))
     assert f"foreign drop-in {directory}/tcp.conf" in change.summary
     assert "+  ExecStart=/usr/bin/dockerd -H tcp://0.0.0.0:2375\n" in change.diff
 
 
-def test_a_drop_in_for_all_services_is_named(node: DriftHost) -> None:
-    node.properties["DropInPaths"] = str(node.file("/etc/systemd/system/service.d/all.conf", "[Service]\nNice=5\n"))
+def test_a_drop_in_for_all_services_is_named(node: Node) -> None:
+    node.file("/etc/systemd/system/service.d/all.conf", "[Service]\nNice=5\n")
     assert "foreign drop-in /etc/systemd/system/service.d/all.conf" in kept(node.plan(STEP)).summary
 
 
-def test_a_disabled_packaged_drop_in_is_named(node: DriftHost) -> None:
+def test_a_disabled_packaged_drop_in_is_named(node: Node) -> None:
     vendor = "/usr/lib/systemd/system/docker.service.d/vendor.conf"
     node.file(vendor, "[Service]\n", owned=True)
-    node.properties["DropInPaths"] = ""
+    node.shows(drop_ins=())
     assert f"the packaged drop-in {vendor} is disabled" in kept(node.plan(STEP)).summary
 
 
-def test_secrets_of_a_drop_in_are_masked(node: DriftHost) -> None:
+def test_secrets_of_a_drop_in_are_masked(node: Node) -> None:
     text = '[Service]\nEnvironment="HTTP_PROXY=http://me:geheim@proxy:3128" A_PASSWORD=geheim\n'
     node.file(f"{DROP_INS}/login.conf", text)
     change = kept(node.plan(STEP))
@@ -78,35 +100,39 @@ def test_secrets_of_a_drop_in_are_masked(node: DriftHost) -> None:
     assert MASK in change.diff
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_a_unit_that_shadows_the_packaged_one_is_compared_with_it(node: DriftHost) -> None:
+def test_a_unit_that_shadows_the_packaged_one_is_compared_with_it(node: Node) -> None:
     node.file("/etc/systemd/system/docker.service", UNIT.replace("fd://", "tcp://0.0.0.0:2375"))
     change = kept(node.plan(STEP))
     assert f"/etc/systemd/system/docker.service shadows {PACKAGED}" in change.summary
     assert "-ExecStart=/usr/bin/dockerd -H fd://\n+ExecStart=/usr/bin/dockerd -H tcp://0.0.0.0:2375\n" in change.diff
 
 
-def test_the_unit_of_another_tool_can_be_allowed(node: DriftHost) -> None:
+def test_the_unit_of_another_tool_can_be_allowed(node: Node) -> None:
     node.file("/etc/systemd/system/docker.service", UNIT.replace("fd://", "fd:// --debug"))
     assert node.plan(PackagedUnit("docker", "docker-engine", allowed=("docker.service",))) is None
     assert kept(node.plan(PackagedUnit("docker", "docker-engine", allowed=("docker.socket",))))
 
 
-def test_a_masked_unit_is_named_with_the_way_back(node: DriftHost) -> None:
-    link = node.root / "etc/systemd/system/docker.service"
-    link.parent.mkdir(parents=True)
-    link.symlink_to("/dev/null")
+def test_a_masked_unit_is_named_with_the_way_back(node: Node) -> None:
+    node.shows(load="masked", fragment="/dev/null")
     change = kept(node.plan(STEP))
     assert "docker is masked (to undo: systemctl unmask docker)" in change.summary
     assert "-> /dev/null" in change.diff
 
 
-def test_a_linked_unit_is_named_by_its_target(node: DriftHost) -> None:
-    other = node.file("/var/units/docker.service", UNIT)
-    link = node.root / "etc/systemd/system/docker.service"
-    link.parent.mkdir(parents=True)
-    link.symlink_to(other)
+def test_a_linked_unit_is_named_by_its_target(node: Node) -> None:
+    node.write("/var/units/docker.service", UNIT)
+    node.link("/etc/systemd/system/docker.service", "/var/units/docker.service")
+    node.shows(fragment="/etc/systemd/system/docker.service")
     assert f"/var/units/docker.service shadows {PACKAGED}" in kept(node.plan(STEP)).summary
+
+
+def test_a_link_in_the_place_of_a_packaged_drop_in_is_foreign(node: Node) -> None:
+    vendor = "/usr/lib/systemd/system/docker.service.d/vendor.conf"
+    node.file(vendor, "[Service]\n", owned=True)
+    node.write("/var/units/own.conf", "[Service]\nUser=me\n")
+    node.link(vendor, "/var/units/own.conf")
+    assert "foreign drop-in /var/units/own.conf" in kept(node.plan(STEP)).summary
 
 
 # as rpm 4.11 prints it (rpm(8), 'Verify options')
@@ -122,8 +148,8 @@ def test_a_linked_unit_is_named_by_its_target(node: DriftHost) -> None:
         (".M.......    /var/lib/docker", None),
     ],
 )
-def test_edited_programs_of_the_package_are_named(node: DriftHost, line: str, summary: str | None) -> None:
-    (node.root / "verify").write_text(f"{line}\n")
+def test_edited_programs_of_the_package_are_named(node: Node, line: str, summary: str | None) -> None:
+    node.verifies(line)
     change = node.plan(STEP)
     assert (change is None) if summary is None else (summary in kept(change).summary)
 
@@ -137,21 +163,21 @@ def test_edited_programs_of_the_package_are_named(node: DriftHost, line: str, su
         ("/usr/bin/dockerd -H fd:// --insecure-registry 192.0.2.1:8600\nEnvironment=X=1", False),
     ],
 )
-def test_a_unit_edited_as_in_the_document_is_no_drift(node: DriftHost, start: str, accepted: bool) -> None:
+def test_a_unit_edited_as_in_the_document_is_no_drift(node: Node, start: str, accepted: bool) -> None:
     node.file(PACKAGED, UNIT.replace("/usr/bin/dockerd -H fd://", start))
-    (node.root / "verify").write_text(f"S.5....T.    {PACKAGED}\n")
+    node.verifies(f"S.5....T.    {PACKAGED}")
     step = replace(STEP, command=DOCUMENTS_COMMAND)
     assert (node.plan(step) is None) is accepted
     assert node.plan(STEP) is not None
 
 
-def test_a_unit_that_systemd_has_not_read_is_named(node: DriftHost) -> None:
-    node.properties["NeedDaemonReload"] = "yes"
+def test_a_unit_that_systemd_has_not_read_is_named(node: Node) -> None:
+    node.shows(needs_reload=True)
     assert "systemctl daemon-reload" in kept(node.plan(STEP)).summary
 
 
 def test_a_missing_package_is_no_drift_of_its_unit() -> None:
-    assert STEP.plan("LoadState=not-found\n") is None
+    assert ModelHost().plan(STEP) is None
 
 
 def test_a_kept_change_has_no_script() -> None:
@@ -159,76 +185,35 @@ def test_a_kept_change_has_no_script() -> None:
         STEP.script(Change("x", kept=True))
 
 
-@pytest.mark.parametrize("shell", PRESENT)
 @pytest.mark.parametrize(
     "name", ["--http_credentials", "A_PASSWORD", "MYSQL_PWD", "aws-Api-Key", "APIKEY", "x_private_key"]
 )
-def test_a_secret_is_sent_as_its_hash(shell: str, name: str) -> None:
-    text = f"{HIDE}hide a= {name} geheim; hide b= --zk zk://a\n"
-    done = subprocess.run(SHELLS[shell], input=text, text=True, capture_output=True, check=True)
-    assert done.stdout == f"a=secret:{sha256(b'geheim')}\nb=zk://a\n"
+def test_the_value_of_a_secret_name_is_masked(name: str) -> None:
     assert mask_arguments(f"{name}=geheim") == f"{name}={MASK}"
 
 
 # permissions
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_write_permissions_of_others_are_removed(node: DriftHost) -> None:
-    directory, strict = node.root / "etc/mesos-master", node.root / "etc/docker"
-    directory.mkdir(parents=True)
+def test_write_permissions_of_others_are_removed(host: LocalHost, tree: Path) -> None:
+    directory, strict = tree / "mesos-master", tree / "docker"
+    directory.mkdir()
     strict.mkdir()
     directory.chmod(0o777)
     strict.chmod(0o700)
-    step = SafePaths("x", ("/etc/mesos-master", "/etc/docker", "/etc/absent"), owners=(directory.owner(),))
+    step = SafePaths("x", (str(directory), str(strict), str(tree / "absent")), owners=(directory.owner(),))
 
-    change = node.plan(step)
+    change = host.apply(step)
 
     assert change is not None
-    assert change.diff == "-mode of /etc/mesos-master: 777\n+mode of /etc/mesos-master: 755\n"
+    assert change.diff == f"-mode of {directory}: 777\n+mode of {directory}: 755\n"
     assert not change.kept
-    assert node.shell.make(Rooted(step, node.root), change).status == 0
-    assert node.plan(step) is None
     assert (directory.stat().st_mode & 0o7777, strict.stat().st_mode & 0o7777) == (0o755, 0o700)
 
 
 def test_another_owner_is_replaced() -> None:
     step = SafePaths("x", ("/etc/docker",))
-    change = step.plan("path=755 nobody /etc/docker\n")
+    change = ModelHost().mkdir("/etc/docker", owner="nobody").plan(step)
     assert change is not None
     assert change.diff == "-owner of /etc/docker: nobody\n+owner of /etc/docker: root\n"
     assert step.script(change) == "set -e\nchown root /etc/docker\n"
-
-
-# the process
-
-
-def exec_start(command: str) -> str:
-    """Return ExecStart as systemctl of systemd 219 prints it."""
-    return f"{{ path=/x ; argv[]={command} ; ignore_errors=no ; start_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }}"
-
-
-@pytest.mark.parametrize(
-    ("command", "words", "differs"),
-    [
-        ("/usr/bin/docker daemon -H fd://", ("-H", "fd://"), False),
-        ("/usr/bin/docker daemon -H fd:// $OPTIONS", ("-H", "fd://", "--debug", "-g", "/data"), False),
-        ("/usr/bin/docker daemon -H fd:// -g ${DATA}", ("-H", "fd://", "-g", "/data"), False),
-        ("/usr/bin/docker daemon -H fd:// $QUOTED", ("-H", "fd://", "--label", "a b"), False),
-        ("/usr/bin/docker daemon -H fd://", ("-H", "tcp://0.0.0.0:2375"), True),
-        ("/usr/bin/docker daemon -H fd:// --debug", ("-H", "fd://"), True),
-        ("/bin/sh -c 'exec docker daemon'", ("-H", "fd://"), False),
-    ],
-)
-def test_a_process_with_other_options_than_its_unit_is_found(
-    node: DriftHost, command: str, words: tuple[str, ...], differs: bool
-) -> None:
-    node.properties |= {"ExecStart": exec_start(command), "Environment": "DATA=/data"}
-    options = node.file(
-        "/etc/sysconfig/docker", "# of the host\nOPTIONS='--debug -g /data'\nQUOTED='--label \"a b\"'\n"
-    )
-    node.properties["EnvironmentFile"] = f"{options} (ignore_errors=yes)"
-    with node.running(*words):
-        # The shell that imitates Docker has an option of its own.
-        state = node.output(command_probe("docker")).replace("runs=-c\n", "").replace("runs=sleep 120; :\n", "")
-    assert (other_command(state) is not None) is differs

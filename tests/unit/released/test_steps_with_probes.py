@@ -1,0 +1,122 @@
+"""Steps that users wrote when every step read its host by a probe. Their chapters are in remote/test_readings.py."""
+
+from __future__ import annotations
+
+import os
+import time
+from dataclasses import dataclass
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+from fleet import Fleet
+from local_host import ME, MY_GROUP
+
+from runbook import Change, Differences, StateStep, Step, facts, quote
+from runbook.remote.modes import Mode, Status
+from runbook.steps import Command, File
+
+pytestmark = pytest.mark.filterwarnings("ignore:.* is deprecated. use:DeprecationWarning")
+
+
+@dataclass(frozen=True)
+class Greeting(StateStep):
+    path: str
+
+    label = "greeting"
+
+    def probe(self) -> str:
+        return f'echo "text=$(cat {quote(self.path)} 2>/dev/null)"\n'
+
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        return {"text": (facts(state)["text"], "hello")}
+
+    def script(self, change: Change) -> str:
+        return f"printf hello > {quote(self.path)}\n"
+
+
+class QueriedGreeting(Greeting):
+    @property
+    def query(self) -> object:
+        return import_module("runbook.remote.queries").Query("""printf 'hello  %s\\n' "$@" """)
+
+    @property
+    def queries(self) -> tuple:
+        return (*super().queries, (self.query, self.path))
+
+    def probe(self) -> str:
+        return f'echo "text=${{{self.query.variable(self.path)}-$(cat {quote(self.path)} 2>/dev/null)}}"\n'
+
+
+@dataclass(frozen=True)
+class Wrapped(Step):
+    """Gives a part of its probe's output to the step that it wraps."""
+
+    file: File
+
+    label = "wrapped"
+
+    def probe(self) -> str:
+        return f"echo wanted=yes; echo ---\n{self.file.probe()}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        own, _, wrapped = state.partition("---\n")
+        assert facts(own) == {"wanted": "yes"}
+        return self.file.plan(wrapped, pending)
+
+    def script(self, change: Change) -> str:
+        return self.file.script(change)
+
+
+class Extended(File):
+    def probe(self) -> str:
+        return f"{super().probe()}echo wanted=yes\n"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        assert facts(state)["wanted"] == "yes"
+        return super().plan(state, pending)
+
+
+def hello(path: str, kind: type[File] = File) -> File:
+    return kind(path, "hello", owner=ME, group=MY_GROUP)
+
+
+STEPS = {
+    "probe": Greeting,
+    "queries": QueriedGreeting,
+    "command": lambda path: Command("greeting", f"grep -q hello {path}", f"printf hello > {path}\n"),
+    "wraps a file": lambda path: Wrapped(hello(path)),
+    "extends a file": lambda path: hello(path, Extended),
+}
+
+
+def status(fleet: Fleet, mode: Mode, step: Step) -> Status:
+    with fleet.hosts(mode) as hosts:
+        (result,) = hosts.apply([step])
+    return result.status
+
+
+@pytest.mark.parametrize("name", STEPS)
+def test_a_step_plans_applies_and_converges(fleet: Fleet, tmp_path: Path, name: str) -> None:
+    step = STEPS[name](str(tmp_path / "greeting"))
+    statuses = [status(fleet, mode, step) for mode in (Mode.PLAN, Mode.APPLY, Mode.APPLY, Mode.VERIFY)]
+    assert statuses == [Status.WOULD_CHANGE, Status.CHANGED, Status.OK, Status.OK]
+    assert (tmp_path / "greeting").read_text() == "hello"
+
+
+def test_a_shipped_step_plans_from_the_output_of_its_probe(fleet: Fleet, tmp_path: Path) -> None:
+    step = hello(str(tmp_path / "greeting"))
+    with fleet.hosts(Mode.PLAN) as hosts:
+        assert step.plan(hosts.run_checked(step.probe())["node1"]).summary == "create"
+
+
+def test_watched_and_newer_find_the_files_that_changed_after_a_start(fleet: Fleet, tmp_path: Path) -> None:
+    released = import_module("runbook.remote.steps")
+    paths = [str(tmp_path / name) for name in ("old", "new", "absent")]
+    for path in paths[:2]:
+        Path(path).touch()
+    os.utime(paths[0], (1, 1))
+    with fleet.hosts(Mode.PLAN) as hosts:
+        state = hosts.run_checked(released.watched(paths))["node1"]
+        assert released.newer("x", state, 0, frozenset(), paths) == [paths[1]]
+        assert released.newer("x", state, time.time() + 60, frozenset(), paths, since_boot=False) == []
