@@ -157,7 +157,7 @@ class FileEnds(_PathFact[tuple[bytes, bytes]]):
         answers: dict[Self, FactAnswer[tuple[bytes, bytes]]] = {}
         for fact in asked:
             heading = re.escape(f"==> {fact.path} <==\n".encode())
-            ends = re.findall(heading + rb"(.{0,8}?)\n==> ", output, re.DOTALL)
+            ends = re.findall(heading + rb"(.{0,8}?)(?=\n==> )", output, re.DOTALL)
             if f"{fact.path}' for reading: No such file or directory" in fetched.err:
                 answers[fact] = Missing()
             elif len(ends) == 2 and fact.path not in fetched.err:

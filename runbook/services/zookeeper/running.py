@@ -111,7 +111,8 @@ def _replaced_config(member: HostMember, moment: float) -> ZooCfg | None:
     """
     host, path = member.host, member.files.path
     current = host.value(FileText(path))
-    if member.files.dynamic is not None or (current is not None and current.changed < moment):
+    is_original = current is not None and max(current.modified, current.changed) < moment
+    if is_original or member.files.dynamic is not None:
         return None
     for backup in host.existing(FileText(record.path + path) for record in entries(host, state_path("backup"))):
         if backup.modified <= moment < backup.changed:

@@ -41,6 +41,8 @@ def test_the_ends_of_files(facts: HostFacts, tmp_path: Path) -> None:
         (tmp_path / name).write_bytes(content)
     asked = [FileEnds(f"{tmp_path}/{name}") for name in (*contents, "absent")]
     assert facts.existing(asked) == [(content[:8], content[-8:]) for content in contents.values()]
+    (tmp_path / "alone").write_bytes(b"a")
+    assert facts[FileEnds(f"{tmp_path}/alone")] == Found((b"a", b"a"))
     assert isinstance(facts[FileEnds(str(tmp_path))], Unknown)
 
 

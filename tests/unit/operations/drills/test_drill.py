@@ -11,6 +11,7 @@ from fake_slaves import SITE, FakeSlaves
 
 from runbook import events, outcomes
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld
+from runbook.facts import Unknown
 from runbook.operations.drills import FailoverDrill, chapter
 from runbook.operations.drills.observer import Observer
 from runbook.operations.drills.removal import Removals, removal
@@ -37,7 +38,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeSlaves:
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **options: ask())
     monkeypatch.setattr(ClusterSnapshot, "ask", lambda site: BEFORE)
     monkeypatch.setattr(chapter, "_health", lambda site: CheckOutcome(True, "healthy"))
-    monkeypatch.setattr(stalls, "journals", lambda hosts: {})
+    monkeypatch.setattr(stalls, "is_stalled", lambda host: False)
     cluster = FakeSlaves(monkeypatch)
     cluster.deploy("/db", "node3", container={"volumes": [{"hostPath": "/srv/db", "mode": "RW"}]})
     return cluster
@@ -74,9 +75,11 @@ def test_the_plan_of_a_drill_fails_on_a_cluster_that_is_not_healthy(journal: Jou
     assert outcomes.of_section([event for event in journal if event["event"] == "check"], Mode.PLAN) == "failed"
 
 
-@pytest.mark.parametrize(("state", "text"), [(True, "on node2 has stalled"), (None, "could not read .* on node2")])
+@pytest.mark.parametrize(
+    ("state", "text"), [(True, "on node2 has stalled"), (Unknown("it hangs"), "could not read .* on node2")]
+)
 def test_no_drill_begins_unless_the_standbys_can_take_over(journal, monkeypatch, state, text) -> None:
-    monkeypatch.setattr(stalls, "journals", lambda hosts: {"node2": state})
+    monkeypatch.setattr(stalls, "is_stalled", lambda host: host.name == "node2" and state)
     with pytest.raises(CheckFailed, match=text):
         drill(yes=True).run()
     assert not [event for event in journal if event["event"] in ("gate", "step")]

@@ -210,7 +210,7 @@ def cluster(fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cl
     monkeypatch.setattr(checks, "wait_for", lambda name, probe, *_: probe())
     monkeypatch.setattr(RunningMember, "as_reported", lambda member, *_: member)
     answer(monkeypatch, REFUSING, REFUSING, REFUSING)
-    fleet["node1"].program("systemctl", "exit 0")
+    fleet["node1"].program("systemctl", r"printf '%s\n' PATH=/bin LoadState=not-found ActiveState=inactive")
     return Cluster(fleet, tmp_path / "zookeeper")
 
 
