@@ -1,10 +1,11 @@
-"""The space of file systems. Source: df(1) of coreutils 8.22."""
+"""The space of file systems. Sources: df(1) and du(1) of coreutils 8.22; xfs_info(8)."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
-from runbook.facts.fact import Fetched, SingleFact
+from runbook.facts.fact import Fetched, Missing, SingleFact
 
 
 @dataclass(frozen=True)
@@ -39,3 +40,34 @@ exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "${path:-/}
     def read(self, fetched: Fetched) -> DiskSpace:
         kind, *numbers, mount = fetched.out.splitlines()[1].split(maxsplit=6)
         return DiskSpace(mount, kind, *(0 if number == "-" else int(number) for number in numbers))
+
+
+@dataclass(frozen=True)
+class QuickUsage(SingleFact[int]):
+    """The bytes that a directory takes on its own file system, if they can be counted within seconds."""
+
+    path: str
+
+    program = "du"
+    script = '[ -d "$1" ] || { echo none; exit; }\nexec du -skx -- "$1"'
+    statuses = (0, 1)  # files may be removed meanwhile
+    seconds = 20
+
+    def read(self, fetched: Fetched) -> int | Missing:
+        if fetched.out.strip() == "none":
+            return Missing()
+        kilobytes, _ = fetched.out.split("\t", 1)
+        return int(kilobytes) * 1024
+
+
+@dataclass(frozen=True)
+class XfsHasFileTypes(SingleFact[bool]):
+    """Whether the XFS at a mount point has `ftype=1`, which overlay needs. CentOS 7.2 creates it without."""
+
+    mount: str
+
+    program = "xfs_info"
+    script = 'exec xfs_info "$1"'
+
+    def read(self, fetched: Fetched) -> bool:
+        return bool(int(re.findall(r"\bftype=([01])", fetched.out)[0]))

@@ -1,4 +1,4 @@
-"""The addresses that names have on a host. Source: getent(1)."""
+"""The addresses of a host, and those that names have on it. Sources: getent(1); ip-address(8)."""
 
 from __future__ import annotations
 
@@ -27,6 +27,32 @@ class NameAddresses(SingleFact[tuple[str, ...]]):
         if not addresses:
             raise ValueError("no address is listed")
         return tuple(dict.fromkeys(addresses))
+
+
+@dataclass(frozen=True)
+class CanonicalName(SingleFact[str]):
+    """The name for which a name that resolves is an alias. Missing if the resolver gives none."""
+
+    name: str
+
+    program = NameAddresses.program
+    script = NameAddresses.script
+
+    def read(self, fetched: Fetched) -> str | Missing:
+        return re.findall(r"(?m)^[0-9.]+ +STREAM *(\S*)", fetched.out)[0] or Missing()
+
+
+class Interfaces(SingleFact[tuple[tuple[str, str], ...]]):
+    """The IPv4 addresses of the host, as pairs (interface, address). Any user can read them."""
+
+    program = "ip"
+    script = "PATH=$PATH:/usr/sbin:/sbin; exec ip -o -4 addr"
+
+    def read(self, fetched: Fetched) -> tuple[tuple[str, str], ...]:
+        pairs = re.findall(r"(?m)^\d+: +(\S+) +inet ([0-9.]+)", fetched.out)
+        if not pairs:  # at least the loopback has one
+            raise ValueError("no address is listed")
+        return tuple(pairs)
 
 
 def resolved_names(host: HostFacts, names: Iterable[str]) -> dict[str, tuple[str, ...]]:

@@ -106,6 +106,19 @@ class Environments(CommandLines):
     script = _of_all("environ")
 
 
+class WorkingDirectories(SingleFact[tuple[str, ...]]):
+    """The working directory of each process. Only root sees those of other users."""
+
+    program = _PROC
+    script = "readlink /proc/[0-9]*/cwd; echo end"
+
+    def read(self, fetched: Fetched) -> tuple[str, ...]:
+        *paths, end = fetched.out.splitlines()
+        if end != "end" or not any(path.startswith("/") for path in paths):  # the reader has one too
+            raise ValueError("the output is incomplete")
+        return tuple(paths)
+
+
 @dataclass(frozen=True)
 class ProcessDetails(HostProcess):
     """A running program.

@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.facts.fact import Fetched, Missing, SingleFact
 from runbook.facts.files import FileText, text_of
 from runbook.facts.host import HostFacts
+
+_YES = {"yes": True, "no": False}
+
+OS_RELEASE = FileText("/etc/os-release")
+
+
+def os_release(host: HostFacts) -> dict[str, str]:
+    """Return the well-formed variables of os-release(5); none if the file is missing. Raises FactUnknown."""
+    lines = re.findall(r"""(?m)^(\w+)=(["']?)([^"'\n]*)\2[ \t]*$""", text_of(host, OS_RELEASE.path) or "")
+    return {name: value for name, _, value in lines}
 
 
 @dataclass(frozen=True)
@@ -116,6 +127,37 @@ class ProgramPath(SingleFact[str]):
     def read(self, fetched: Fetched) -> str | Missing:
         (path,) = fetched.out.splitlines()
         return Missing() if path == "none" else path
+
+
+@dataclass(frozen=True)
+class Programs(SingleFact[frozenset[str]]):
+    """Those of some programs that the shell finds."""
+
+    names: tuple[str, ...]
+
+    program = "sh"
+    script = 'for name; do if command -v "$name" >/dev/null; then echo yes; else echo no; fi; done'
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return self.names
+
+    def read(self, fetched: Fetched) -> frozenset[str]:
+        answers = zip(self.names, fetched.out.split(), strict=True)
+        return frozenset(name for name, answer in answers if _YES[answer])
+
+
+@dataclass(frozen=True)
+class LoadableModule(SingleFact[bool]):
+    """Whether the kernel could load a module. `modprobe -n` loads nothing."""
+
+    name: str
+
+    program = "modprobe"
+    script = 'if modprobe -n "$1" >/dev/null 2>&1; then echo yes; else echo no; fi'
+
+    def read(self, fetched: Fetched) -> bool:
+        return _YES[fetched.out.strip()]
 
 
 @dataclass(frozen=True)

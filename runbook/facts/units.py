@@ -128,3 +128,31 @@ class SystemdVersion(SingleFact[int]):
 
     def read(self, fetched: Fetched) -> int:
         return int(fetched.out.split()[1])
+
+
+class SystemState(SingleFact[str]):
+    """The answer of `systemctl is-system-running`, such as `running` or `degraded`. Missing without systemctl."""
+
+    program = _SYSTEMD
+    script = "command -v systemctl >/dev/null || { echo none; exit; }\nexec systemctl is-system-running"
+    statuses = (0, 1)
+
+    def read(self, fetched: Fetched) -> str | Missing:
+        state = fetched.out.strip()
+        if state == "none":
+            return Missing()
+        if not re.fullmatch("initializing|starting|running|degraded|maintenance|stopping|offline|unknown", state):
+            raise ValueError("no state is shown")
+        return state
+
+
+class FailedUnits(SingleFact[tuple[str, ...]]):
+    """The names of the units that have failed."""
+
+    program = _SYSTEMD
+    script = "exec systemctl list-units --failed --plain --full --no-pager"
+
+    def read(self, fetched: Fetched) -> tuple[str, ...]:
+        if "units listed" not in fetched.out:
+            raise ValueError("the list is incomplete")
+        return tuple(re.findall(r"(\S+) +\S+ +failed +failed\b", fetched.out))

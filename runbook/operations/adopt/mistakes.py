@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook.facts import Unknown
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.draft import Draft
@@ -51,10 +52,12 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
 
 def left_behind(site: Site, hosts: Hosts) -> Iterator[Finding]:
     """Yield the leftovers of a manual installation (as in the document) on each host that answers."""
-    outputs = hosts.run(leftovers.question(site))
-    for host in hosts:
-        if outputs[host.name].ok:
-            for item in leftovers.leftovers(site, host, outputs[host.name]):
+    for host, items in leftovers.ask(site, hosts).items():
+        for item in items:
+            if isinstance(item, Unknown):
+                hint = "repair that, then verify chapter 0"
+                yield Finding(host, "some leftovers could not be read", str(item), hint, Severity.UNKNOWN)
+            else:
                 cause = f"{item.section}: left by a manual installation"
                 evidence = f"{item.item}{item.use and f' (in use: {item.use})'}"
-                yield Finding(host.name, cause, evidence, item.removal, Severity.WARNING)
+                yield Finding(host, cause, evidence, item.removal, Severity.WARNING)

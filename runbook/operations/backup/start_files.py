@@ -5,7 +5,6 @@ from __future__ import annotations
 import posixpath
 from dataclasses import dataclass
 
-from runbook.errors import HostUnreachable
 from runbook.remote.hosts import Hosts
 from runbook.services.docker import restart as docker
 from runbook.services.marathon import steps as marathon
@@ -14,7 +13,6 @@ from runbook.services.registry.location import RegistrySettings
 from runbook.services.zookeeper import restart as zookeeper
 from runbook.site import HostParameters
 
-_END = "end-of-launch"
 _KERNEL = ("/proc/", "/sys/")
 """A wrapper may read these files. They are not settings, and tar fails on their false sizes."""
 
@@ -37,11 +35,9 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
         "docker": docker.QUERY,
     }
     queries = [query for role, query in of_roles.items() if role in host.roles]
-    output = hosts.only(host.name).run("".join(f"{query.probe}echo {_END}\n" for query in queries))[host.name]
-    if isinstance(output.error, HostUnreachable):
-        raise output.error
-    states = iter(output.stdout.split(f"{_END}\n"))
-    launches = [query.read(next(states, "")) for query in queries]
+    facts = hosts.reading(host.name)
+    facts.load(fact for query in queries for fact in query.needed_facts)
+    launches = [query.read(facts) for query in queries]
     paths = {posixpath.normpath(path) for launch in launches for path in launch.files if not path.startswith(_KERNEL)}
     unknown = [launch.name for launch in launches if launch.problem]
     if "registry" in host.roles:

@@ -86,20 +86,20 @@ class ClusterCheck(Chapter):
         """Ask all systems at once, store the numbers of the hosts, and evaluate all answers."""
         now = time.time()
         asked: list[Callable[[], Any]] = [
-            lambda: self.hosts().run(hosts.question(self.site), deadline=90.0),
+            lambda: hosts.ask(self.hosts()),
             lambda: EnsembleNumbers.ask(self.site),
             lambda: SchedulerNumbers.ask(self.site),
             lambda: Inventory.ask(self.hosts()),
             lambda: registry.findings(self.site),
         ]
-        outputs, ensemble, scheduler, inventory, of_registry = run_concurrently(lambda ask: ask(), asked, name="check")
+        numbers, ensemble, scheduler, inventory, of_registry = run_concurrently(lambda ask: ask(), asked, name="check")
         earlier = Baseline.before(self.directory.absolute(), self.site.name, now - limits.baseline_hours * 3600)
-        self.store(baseline.NAME, lambda: hosts.measured(outputs, now))
-        judged = [item for name, output in outputs.items() for item in hosts.judge(name, output, limits, earlier, now)]
+        self.store(baseline.NAME, lambda: hosts.measured(numbers, now))
+        judged = [item for name, host in numbers.items() for item in hosts.judge(name, host, limits, earlier, now)]
         judged += zookeeper.judge(ensemble, limits)
         judged += zookeeper.after_reboot(self.site, self.hosts().having("zookeeper").examine(zookeeper.starts_at_boot))
         judged += scheduling.judge(scheduler, limits, now)
-        docker = {name: version for name, output in outputs.items() if (version := hosts.docker_version(output))}
+        docker = {name: host.docker for name, host in numbers.items() if host.docker}
         judged += scheduling.versions(ensemble.versions(), scheduler, docker, inventory.installed(Component.MARATHON))
         judged += installed_findings(inventory)
         judged += of_registry

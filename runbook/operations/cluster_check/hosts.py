@@ -1,64 +1,116 @@
-"""What one script reads on each host: disks, clocks, logs, reboots, certificates and the version of Docker."""
+"""The hosts themselves: disks, clocks, logs, reboots, certificates, and whether Docker answers."""
 
 from __future__ import annotations
 
-import base64
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
 from cryptography import x509
 
+from runbook.concurrency import run_concurrently
+from runbook.errors import RunbookError
+from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts.containers import RunningContainers
+from runbook.facts.disks import Disk, DiskSpace, QuickUsage
+from runbook.facts.files import FileText, matching_files
+from runbook.facts.system import BOOT_ID, Clock, ProgramVersion
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.baseline import DAY, Baseline
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
-from runbook.remote.hosts import Output
-from runbook.remote.probes import skew, timed, values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.hosts import Hosts, Output
+from runbook.remote.probes import skew, timed
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.overview.host_report import required_space
 from runbook.services.registry.steps import CERTIFICATE_FILE
-from runbook.site import Site
+from runbook.site import HostParameters, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import size
 
 LOGS = "/var/log"
 
-_QUESTION = r"""
-echo "boot=$(cat /proc/sys/kernel/random/boot_id)"
-echo "uptime=$(cut -d ' ' -f 1 /proc/uptime)"
-for p in {paths}; do
-  [ -e "$p" ] || continue
-  timeout 10 df -Pk "$p" | awk 'NR == 2 {{ print "disk=" $3, $4, substr($0, index($0, " /") + 1) }}'
-  timeout 10 df -Pi "$p" | awk 'NR == 2 && $2 > 0 {{ print "inodes=" $3, $4, substr($0, index($0, " /") + 1) }}'
-done
-for d in {logs}; do
-  [ -d "$d" ] && echo "log=$(timeout 20 du -skx "$d" 2>/dev/null | cut -f 1) $d"
-done
-command -v docker >/dev/null 2>&1 && echo "docker=$(docker --version 2>/dev/null)"
-for f in {certificate} /etc/docker/certs.d/*/*.crt; do
-  [ -f "$f" ] && echo "certificate=$(base64 < "$f" | tr -d '\n') $f"
-done
-:
-"""
+_DOCKER = ProgramVersion("docker")
+_KINDS = ("disk", "inodes")
 
 
-def question(site: Site) -> str:
-    """Return the sh text that prints what `measured` and `judge` evaluate. It changes nothing."""
-    paths = dict.fromkeys(path for host in site.hosts for path in ("/", *required_space(site, host)))
+@dataclass
+class HostNumbers:
+    """What was read on a host. `output`: the readings of its clock, or why it did not answer.
+
+    logs: kB by directory, without those that took too long to measure. certificates: their content by path.
+    docker: its version, if that is known. unread: a finding for each part that could not be read.
+    """
+
+    output: Output
+    boot: str = ""
+    uptime: float = 0.0
+    disks: list[DiskSpace] = field(default_factory=list)
+    logs: dict[str, int] = field(default_factory=dict)
+    certificates: dict[str, bytes] = field(default_factory=dict, repr=False)
+    docker: str = ""
+    unread: list[Finding] = field(default_factory=list)
+
+    def usage(self, kind: str) -> dict[str, tuple[int, int]]:
+        """Return the used and the free kB (`disk`) or inodes of each filesystem, by its mount point."""
+        if kind == "disk":
+            return {disk.mount: (disk.used // 1024, disk.available // 1024) for disk in self.disks}
+        return {disk.mount: (disk.inodes - disk.free_inodes, disk.free_inodes) for disk in self.disks if disk.inodes}
+
+
+def ask(hosts: Hosts) -> dict[str, HostNumbers]:
+    """Read these hosts at once, by name. Raises nothing."""
+    outputs = hosts.run(timed(":"))
+
+    def read_host(host: HostParameters) -> tuple[str, HostNumbers]:
+        return host.name, read(hosts.site, host, outputs[host.name], hosts.reading(host.name))
+
+    return dict(run_concurrently(read_host, hosts))
+
+
+def read(site: Site, host: HostParameters, output: Output, facts: HostFacts) -> HostNumbers:
+    """Read a host whose clock printed `output`. A part that is unknown becomes a finding; the others are still read."""
+    numbers = HostNumbers(output)
+    if not output.ok:
+        return numbers
+    paths = dict.fromkeys(path for other in site.hosts for path in ("/", *required_space(site, other)))
     directories = (LOGS, site.zookeeper.log_dir, site.mesos.master.log_dir, site.syslog.log_dir)
-    logs = dict.fromkeys(path for path in directories if path == LOGS or not path.startswith(f"{LOGS}/"))
-    return timed(
-        _QUESTION.format(
-            paths=" ".join(map(quote, paths)),
-            logs=" ".join(map(quote, logs)),
-            certificate=quote(CERTIFICATE_FILE),
-        )
-    )
+    logs = [QuickUsage(path) for path in directories if path == LOGS or not path.startswith(f"{LOGS}/")]
+    facts.load([BOOT_ID, Clock(), *map(Disk, paths), *logs, _DOCKER])
+
+    @contextmanager
+    def part(name: str) -> Iterator[None]:
+        try:
+            yield
+        except RunbookError as error:
+            cause = f"could not read {name}"
+            numbers.unread.append(Finding(host.name, cause, error.message, error.hint or "", Severity.UNKNOWN))
+
+    with part("the time of the last boot"):
+        numbers.uptime = facts.need(Clock()).uptime
+        numbers.boot = facts.need(BOOT_ID).text.strip()
+    for path in paths:
+        with part(f"the disk of {path}"):
+            numbers.disks.append(facts.need(Disk(path)))
+    with part("the certificates"):
+        files = matching_files(facts, "/etc/docker/certs.d/*/*.crt")
+        for file in facts.existing(map(FileText, [CERTIFICATE_FILE, *(file.path for file in files)])):
+            if file.kind == "file":
+                numbers.certificates[file.path] = file.data
+    for log in logs:
+        if isinstance(usage := facts[log], Found):
+            numbers.logs[log.path] = usage.value // 1024
+    if isinstance(line := facts[_DOCKER], Found) and (match := re.match(r"Docker version ([^,\s]+)", line.value)):
+        numbers.docker = match[1]
+    if "docker" in host.roles and isinstance(answer := facts[RunningContainers()], Unknown) and not answer.unreachable:
+        hint = "verify chapter 5, which diagnoses Docker; journalctl -u docker"
+        numbers.unread.append(Finding(host.name, "Docker does not answer", str(answer), hint))
+    return numbers
 
 
-def measured(outputs: Mapping[str, Output], time: float) -> dict[str, Any]:
+def measured(readings: Mapping[str, HostNumbers], time: float) -> dict[str, Any]:
     """Return the numbers to store as the baseline for later checks, in the form that `Baseline` reads.
 
     For each host that answered: `boot`, the id of its last start; `disk`, used kB, and `inodes`, used inodes, by mount
@@ -66,48 +118,39 @@ def measured(outputs: Mapping[str, Output], time: float) -> dict[str, Any]:
     """
     hosts = {
         name: {
-            "boot": facts(output.stdout)["boot"],
-            **{kind: {mount: used for mount, (used, _) in _usage(output, kind).items()} for kind in _KINDS},
-            "logs": _log_sizes(output),
+            "boot": numbers.boot or None,
+            **{kind: {mount: used for mount, (used, _) in numbers.usage(kind).items()} for kind in _KINDS},
+            "logs": numbers.logs,
         }
-        for name, output in outputs.items()
-        if output.ok
+        for name, numbers in readings.items()
+        if numbers.output.ok
     }
     return {"time": time, "hosts": hosts}
 
 
-def _log_sizes(output: Output) -> dict[str, int]:
-    """Return the size of each log directory in kB. One that took too long to measure is left out."""
-    lines = (line.partition(" ") for line in values(output.stdout, "log"))
-    return {directory: int(kilobytes) for kilobytes, _, directory in lines if kilobytes}
-
-
-_KINDS = ("disk", "inodes")
-
-
-def _usage(output: Output, kind: str) -> dict[str, tuple[int, int]]:
-    """Return the used and free amounts of each filesystem by its mount point."""
-    lines = (line.split(" ", 2) for line in values(output.stdout, kind))
-    return {mount: (int(used), int(free)) for used, free, mount in lines}
-
-
-def judge(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
+def judge(
+    host: str, numbers: HostNumbers, limits: Thresholds, baseline: Baseline, time: float
+) -> Iterator[Finding | Gauge]:
     """Yield the findings about one host, and its measured values. `time` is when it was asked."""
+    output = numbers.output
     if not output.ok:
         evidence = output.failure()
         hint = (output.error.hint if output.error else "") or "check that the host is up: ping, then its console"
         yield Finding(host, "the host does not answer over SSH", evidence, hint)
         return
-    yield from _disks(host, output, limits, baseline, time)
+    yield from numbers.unread
+    yield from _disks(host, numbers, limits, baseline, time)
     yield from _clock(host, output, limits)
-    yield from _logs(host, output, limits, baseline, time)
-    yield from _reboot(host, output, baseline, time)
-    yield from _certificates(host, output, limits, time)
+    yield from _logs(host, numbers, limits, baseline, time)
+    yield from _reboot(host, numbers, baseline, time)
+    yield from _certificates(host, numbers, limits, time)
 
 
-def _disks(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
+def _disks(
+    host: str, numbers: HostNumbers, limits: Thresholds, baseline: Baseline, time: float
+) -> Iterator[Finding | Gauge]:
     for kind in _KINDS:
-        for mount, (used, free) in _usage(output, kind).items():
+        for mount, (used, free) in numbers.usage(kind).items():
             share = used / (used + free) if used + free else 1.0
             growth = baseline.growth(host, kind, mount, used, time)
             days = free / growth if growth and growth > 0 else None
@@ -147,8 +190,10 @@ def _clock(host: str, output: Output, limits: Thresholds) -> Iterator[Finding | 
     yield Gauge(host, "clock", text, share_of(abs(offset), limits.clock_seconds), severity)
 
 
-def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, time: float) -> Iterator[Finding | Gauge]:
-    for directory, kilobytes in _log_sizes(output).items():
+def _logs(
+    host: str, numbers: HostNumbers, limits: Thresholds, baseline: Baseline, time: float
+) -> Iterator[Finding | Gauge]:
+    for directory, kilobytes in numbers.logs.items():
         growth = baseline.growth(host, "logs", directory, kilobytes, time)
         if growth is None:
             continue
@@ -162,20 +207,18 @@ def _logs(host: str, output: Output, limits: Thresholds, baseline: Baseline, tim
         yield Gauge(host, f"log growth {directory}", text, share_of(gigabytes, limits.log_gb_per_day), severity)
 
 
-def _reboot(host: str, output: Output, baseline: Baseline, time: float) -> Iterator[Finding]:
-    present = facts(output.stdout)
+def _reboot(host: str, numbers: HostNumbers, baseline: Baseline, time: float) -> Iterator[Finding]:
     earlier = baseline.hosts.get(host, {}).get("boot")
-    if earlier is not None and earlier != present["boot"]:
-        evidence = f"up since {_moment(time - float(present['uptime']))}, last check at {_moment(baseline.time)}"
+    if earlier and numbers.boot and earlier != numbers.boot:
+        evidence = f"up since {_moment(time - numbers.uptime)}, last check at {_moment(baseline.time)}"
         hint = "find out why: last -x, journalctl -b -1; `runbook operate collect` gathers the logs of that time"
         yield Finding(host, "the host was rebooted since the last check", evidence, hint, Severity.WARNING)
 
 
-def _certificates(host: str, output: Output, limits: Thresholds, time: float) -> Iterator[Finding | Gauge]:
-    for line in values(output.stdout, "certificate"):
-        encoded, _, path = line.partition(" ")
+def _certificates(host: str, numbers: HostNumbers, limits: Thresholds, time: float) -> Iterator[Finding | Gauge]:
+    for path, content in numbers.certificates.items():
         try:
-            certificates = x509.load_pem_x509_certificates(base64.b64decode(encoded))
+            certificates = x509.load_pem_x509_certificates(content)
         except ValueError as error:
             evidence = f"{path}: {error}"
             yield Finding(host, "a certificate cannot be read", evidence, "run chapter 7, which writes it again")
@@ -191,12 +234,6 @@ def _certificates(host: str, output: Output, limits: Thresholds, time: float) ->
             hint = "get a new certificate, name it in registry.tls, and run chapter 7"
             yield Finding(host, cause, f"{path} {text}", hint, severity)
         yield Gauge(host, path, text, share_of(limits.certificate_days, max(days, 0.0)), severity)
-
-
-def docker_version(output: Output) -> str | None:
-    """Return the version of Docker on a host; None if it is not installed."""
-    match = re.match(r"Docker version ([^,\s]+)", facts(output.stdout).get("docker", "")) if output.ok else None
-    return match[1] if match else None
 
 
 def _moment(seconds: float) -> str:

@@ -39,11 +39,17 @@ collect() {
 }
 echo "zone=$(date +%z)"
 """
+# `limited COMMAND` gives a command half of its source's time. If that runs out, the source counts as timed out.
 _SOURCE = """\
 collect {name} >/dev/null 2>&1 <<'_SOURCE_' &
+limited() {{
+  timeout -k 1 "$(((seconds + 1) / 2))" "$@"
+  case $? in (124|137) late=124; echo "ended by its time limit: $*" >&2;; esac
+}}
 {{
 {text}
 }} </dev/null
+exit "${{late:-$?}}"
 _SOURCE_
 """
 _END = r"""

@@ -1,7 +1,8 @@
 """What is collected on a host. Each source is a sh text that only reads.
 
 The texts use variables that `gathering.script` exports: the address of the host, the period, and the paths and ports of
-the site. A source whose service is not on the host prints nothing, and leaves no file.
+the site. A command that may hang runs through `limited`, so that those after it still run. A source whose service is
+not on the host prints nothing, and leaves no file.
 """
 
 from __future__ import annotations
@@ -9,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from runbook.errors import RunbookError
+from runbook.facts.docker import LEAVE_STOPPED
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.protection import Protection
@@ -49,13 +52,14 @@ def log_directories(hosts: Hosts, host: HostParameters) -> dict[str, str]:
     One that cannot be read is left out: the rest of a damaged host is still worth collecting.
     """
     paths: dict[str, str] = {}
+    facts = hosts.reading(host.name)
     for program in (program for program, role in ROLES.items() if role in host.roles):
-        log_dir = directories(hosts.site, program, "log_dir")
-        output = log_dir.run(hosts.only(host.name), lambda path: f"printf %s {quote(path)}\n", 10.0)[host.name]
-        if not output.ok:
+        try:
+            (path,) = directories(hosts.site, program, "log_dir").on(facts)
+        except RunbookError:
             break
-        if output.stdout not in (hosts.site.mesos.master.log_dir, *paths.values()):
-            paths[f"{ROLES[program]}_logs"] = output.stdout
+        if path not in (hosts.site.mesos.master.log_dir, *paths.values()):
+            paths[f"{ROLES[program]}_logs"] = path
     return paths
 
 
@@ -81,20 +85,20 @@ cat /etc/redhat-release /etc/os-release 2>/dev/null
 uname -a
 date; date -u
 echo "uptime (s): $(cat /proc/uptime)"; echo "load: $(cat /proc/loadavg)"
-ip -o addr; ip route
+limited ip -o addr; limited ip route
 cat /etc/hosts /etc/resolv.conf
 rpm -qa | sort
 """
 _UNITS = r"""
-systemctl list-units --failed --no-legend --plain --full | sed 's/^/failed: /'
-systemctl list-units --all --no-pager --full
+limited systemctl list-units --failed --no-legend --plain --full | sed 's/^/failed: /'
+limited systemctl list-units --all --no-pager --full
 for unit in mesos-master mesos-slave marathon docker rsyslog sshd chronyd ntpd firewalld; do
-  systemctl show -p Id -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus "$unit"
+  limited systemctl show -p Id -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus "$unit"
   echo
 done
 """
 _DISK = r"""
-timeout 10 df -Pkl; timeout 10 df -Pil
+limited df -Pkl; limited df -Pil
 cat /proc/mounts
 """
 _MEMORY = r"""
@@ -121,7 +125,7 @@ show "$zookeeper_conf"/* "$zookeeper_data/myid" /etc/mesos/* /etc/mesos-master/*
 show /etc/mesos-agent/* /etc/mesos-agent/*/*
 show /etc/default/mesos* /etc/default/marathon /etc/marathon/conf/* /etc/sysconfig/marathon
 show /etc/docker/daemon.json /etc/sysconfig/docker* /etc/rsyslog.conf /etc/rsyslog.d/*
-for unit in mesos-master mesos-slave marathon docker; do systemctl cat "$unit" 2>/dev/null; done
+for unit in mesos-master mesos-slave marathon docker; do limited systemctl cat "$unit" 2>/dev/null; done
 :
 """
 
@@ -135,12 +139,11 @@ done
 _MESOS_LOGS = " ".join(
     f'"${{{name}_logs:-/nonexistent}}"/*.log.INFO.*' for name in ("mesos", "mesos_master", "mesos_slave")
 )
+_IF_DOCKER = f"command -v docker >/dev/null 2>&1 || exit 0\n{LEAVE_STOPPED}"
 _DOCKER = r"""
-command -v docker >/dev/null 2>&1 || exit 0
-docker version; docker info; docker ps -a --no-trunc; docker images
+limited docker version; limited docker info; limited docker ps -a --no-trunc; limited docker images
 """
 _CONTAINERS = r"""
-command -v docker >/dev/null 2>&1 || exit 0
 docker ps -a --format '{{.Names}}' | head -n 50 | while read -r name; do
   echo "==> $name <=="
   timeout 5 docker logs --timestamps --tail 300 "$name" 2>&1
@@ -171,8 +174,8 @@ ALWAYS: tuple[HostSource, ...] = (
     HostSource("mesos-logs.txt", _LOGS.format(files=_MESOS_LOGS)),
     HostSource("zookeeper-logs.txt", _LOGS.format(files='"$zookeeper_logs"/*.log "$zookeeper_logs"/*.out')),
     HostSource("configuration.txt", _CONFIGURATION),
-    HostSource("docker.txt", _DOCKER),
-    HostSource("containers.txt", _CONTAINERS),
+    HostSource("docker.txt", _IF_DOCKER + _DOCKER),
+    HostSource("containers.txt", _IF_DOCKER + _CONTAINERS),
     HostSource("zookeeper.txt", _ZOOKEEPER),
 )
 """The sources of every host."""

@@ -5,33 +5,23 @@ Sources: machine-id(5); random(4) (boot_id); ip-address(8); getent(1).
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.files import FileText
+from runbook.facts.names import CanonicalName, Interfaces, resolved_names
+from runbook.facts.system import BOOT_ID, Uname
 
-_REPORT = r"""
-echo "hostname=$(uname -n)"
-echo "machine=$(cat /etc/machine-id /proc/sys/kernel/random/boot_id /etc/ssh/ssh_host_*.pub 2>/dev/null | sha256sum)"
-ip -o -4 addr 2>/dev/null | awk '{ sub("/.*", "", $4); print "address=" $4 }
-  $2 ~ /^(docker|virbr|br-[0-9a-f]+$)/ { print "bridge=" $4 }'
-resolve "$(uname -n)"
-"""
-# The first line of getent has the canonical name as its third word.
-RESOLVE = r"""
-resolve() {
-  timeout 10 getent ahostsv4 "$1" 2>/dev/null |
-    awk -v name="$1" '$2 == "STREAM" { print "resolves=" name, $1; if ($3) print "resolves=" $3, $1 }'
-}
-"""
+_HOST_KEYS = (FileText(f"/etc/ssh/ssh_host_{kind}_key.pub") for kind in ("rsa", "ecdsa", "ed25519"))
+_IDENTITY = (FileText("/etc/machine-id"), BOOT_ID, *_HOST_KEYS)
+_BRIDGE = re.compile(r"docker|virbr|br-[0-9a-f]+$")
 
-
-def machine_probe(names: Iterable[str] = ()) -> str:
-    """Return the sh text whose output `MachineReport.read` parses. It also resolves `names` on the host."""
-    valid = (name for name in dict.fromkeys(names) if re.fullmatch(r"\w[\w.-]*", name) and not is_numeric(name))
-    return RESOLVE + _REPORT + "".join(f"resolve {quote(name)}\n" for name in valid)
+MACHINE_FACTS = (Uname(), Interfaces(), *_IDENTITY)
+"""The facts with which `MachineReport.read` begins."""
 
 
 def is_numeric(address: str) -> bool:
@@ -64,16 +54,17 @@ class MachineReport:
     resolved: Mapping[str, tuple[str, ...]]
 
     @classmethod
-    def read(cls, output: str) -> MachineReport:
-        """Parse the output of `machine_probe`."""
-        reported, bridges = facts(output), values(output, "bridge")
-        addresses = (ip for ip in dict.fromkeys(values(output, "address")) if not is_relative(ip) and ip not in bridges)
-        resolved: dict[str, tuple[str, ...]] = {}
-        for line in dict.fromkeys(map(str.lower, values(output, "resolves"))):
-            name, _, ip = line.partition(" ")
-            resolved[normal(name)] = (*resolved.get(normal(name), ()), ip)
-        hostname = normal(reported.get("hostname", ""))
-        return cls(hostname, reported.get("machine", ""), tuple(addresses), bridges, resolved)
+    def read(cls, host: HostFacts, names: Iterable[str] = ()) -> MachineReport:
+        """Read a machine, and resolve its own name and `names` on it. Raises FactUnknown."""
+        host.load(MACHINE_FACTS)
+        hostname, interfaces = normal(host.need(Uname()).hostname), host.need(Interfaces())
+        bridges = tuple(ip for interface, ip in interfaces if _BRIDGE.match(interface))
+        addresses = dict.fromkeys(ip for _, ip in interfaces if not is_relative(ip) and ip not in bridges)
+        fingerprint = hashlib.sha256(b"".join(file.content or b"" for file in host.existing(_IDENTITY)))
+        resolved = _with_canonical_names(host, names)
+        with suppress(FactUnknown):  # nobody asked for this name: it only adds spellings
+            resolved = _with_canonical_names(host, [hostname]) | resolved
+        return cls(hostname, fingerprint.hexdigest(), tuple(addresses), bridges, resolved)
 
     @property
     def identity(self) -> tuple[str, ...]:
@@ -99,6 +90,12 @@ class MachineReport:
         if ips := self.resolve(address):
             return all(is_relative(ip) or ip in self.addresses or ip in self.bridges for ip in ips)
         return is_relative(address) or normal(address) in (self.hostname, self.hostname.partition(".")[0])
+
+
+def _with_canonical_names(host: HostFacts, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+    resolved = {name: ips for name, ips in resolved_names(host, names).items() if ips}
+    host.load(map(CanonicalName, resolved))
+    return {normal(host.value(CanonicalName(name)) or name): ips for name, ips in resolved.items()} | resolved
 
 
 def owners(claims: Iterable[tuple[str, str]]) -> dict[str, str]:

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import pandas as pd
 from IPython.display import display
 
 from runbook.chapter import Chapter, section
-from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.containers import AllContainers
+from runbook.facts.files import matching_files
+from runbook.facts.host import FactBatch
+from runbook.facts.logs import MatchingLines
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import OS_RELEASE, ProgramVersion, Uname, os_release
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
-from runbook.services.common.machines import MachineReport, is_numeric, machine_probe
+from runbook.services.common.machines import MachineReport, is_numeric
 from runbook.services.common.sections import check_selected
 from runbook.services.overview import leftovers, preflight
+from runbook.services.overview.host_report import has_zookeeper, zookeeper_script
+from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.site import Site
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
@@ -30,54 +36,56 @@ NOT_INSTALLED = "not installed"
 SOFTWARE = ("OS", "kernel", "ZooKeeper", "mesos", "marathon", "docker", "registry")
 """The software whose versions section 0.3 shows, in the order of the columns."""
 
-# The document's commands, except those that search a log for a version: log rotation removes those lines. `.` runs in a
-# subshell, because a POSIX shell exits if the file that `.` reads is missing or malformed.
-_VERSIONS = r"""
-( . /etc/os-release && echo "OS=$PRETTY_NAME" ) 2>/dev/null
-echo "kernel=$(uname -r)"
-if [ -x {home}/bin/zkServer.sh ]; then
-  v=$(cat {logs}/*zookeeper*.log 2>/dev/null | grep -a 'zookeeper.version=' | tail -n 1)
-  for j in {home}/zookeeper-[0-9]*.jar {home}/lib/zookeeper-[0-9]*.jar; do
-    [ -e "$j" ] && echo "zookeeper_jar=${{j##*/zookeeper-}}"
-  done
-  echo "ZooKeeper=${{v##*zookeeper.version=}}"
-fi
-command -v mesos-master >/dev/null 2>&1 && echo "mesos=$(mesos-master --version 2>/dev/null | head -n 1)"
-v=$(rpm -q --qf '%{{VERSION}}\n' {marathon} 2>/dev/null) && echo "marathon=$v"
-if command -v docker >/dev/null 2>&1; then
-  echo "docker=$(docker --version 2>/dev/null)"
-  docker ps -a --format '{{{{.Names}}}} {{{{.Image}}}}' 2>/dev/null | sed 's/^/container=/'
-fi
-:
-"""
+_MESOS, _DOCKER = ProgramVersion("mesos-master"), ProgramVersion("docker")
 
 
-def question(site: Site) -> str:
-    """Return the sh text that prints the versions of the software on a host."""
-    return _VERSIONS.format(
-        home=quote(site.zookeeper.home), logs=quote(site.zookeeper.log_dir), marathon=quote(site.marathon.package)
-    )
-
-
-def versions(site: Site, output: str) -> dict[str, str]:
-    """Return the version of each of SOFTWARE, or NOT_INSTALLED, from the output of `question`."""
-    reported = facts(output)
-    installed = dict.fromkeys(SOFTWARE, NOT_INSTALLED)
-    installed |= {name: reported[name] for name in ("OS", "kernel", "marathon") if reported.get(name)}
-    if "ZooKeeper" in reported:
-        # `3.4.6-169--1, built on 02/10/2016 05:49 GMT`; the builds of Debian contain an unexpanded ${…}
-        logged = re.sub(r"(-\$\{.*?\})?,.*", "", reported["ZooKeeper"])
-        jar = reported.get("zookeeper_jar", "installed, never started").removesuffix(".jar")
-        installed["ZooKeeper"] = logged or jar
-    if "mesos" in reported:
-        installed["mesos"] = reported["mesos"].removeprefix("mesos ") or "installed, does not start"
-    if "docker" in reported:
-        version = re.sub(r"^Docker version (\S+?),? .*", r"\1", reported["docker"])
-        installed["docker"] = version or "installed, does not start"
-    for name, image in (line.split(" ", 1) for line in values(output, "container")):
-        if name == site.registry.container:
-            installed["registry"] = image
+def versions(site: Site, host: HostFacts) -> dict[str, str]:
+    """Return the version of each of SOFTWARE, NOT_INSTALLED, or `unknown`. Raises the errors of the connection."""
+    marathon = InstalledPackage(site.marathon.package)
+    host.load([OS_RELEASE, Uname(), zookeeper_script(site), _MESOS, marathon, _DOCKER, AllContainers()])
+    readers: dict[str, Callable[[], str | None]] = {
+        "OS": lambda: os_release(host).get("PRETTY_NAME"),
+        "kernel": lambda: host.need(Uname()).kernel,
+        "ZooKeeper": lambda: _zookeeper_version(site, host),
+        "mesos": lambda: _program_version(host, _MESOS),
+        "marathon": lambda: next((package.version.rpartition("-")[0] for package in host.existing([marathon])), None),
+        "docker": lambda: _program_version(host, _DOCKER),
+        "registry": lambda: _registry_image(site, host),
+    }
+    installed = {}
+    for name, read in readers.items():
+        try:
+            installed[name] = read() or NOT_INSTALLED
+        except FactUnknown:
+            installed[name] = "unknown"
     return installed
+
+
+def _zookeeper_version(site: Site, host: HostFacts) -> str | None:
+    """The document searches the log. Rotation removes those lines, and then the name of the jar counts."""
+    if not has_zookeeper(site, host):
+        return None
+    files = matching_files(host, f"{site.zookeeper.log_dir}/*zookeeper*.log")
+    logs = host.existing(MatchingLines(file.path, ("zookeeper[.]version=",)) for file in files)
+    if lines := [line for log in logs for line in log.lines]:
+        # `3.4.6-169--1, built on 02/10/2016 05:49 GMT`; the builds of Debian contain an unexpanded ${…}
+        return re.sub(r"(-\$\{.*?\})?,.*", "", lines[-1].rpartition("zookeeper.version=")[2])
+    return zookeeper_jar_version(host, site.zookeeper.home) or "installed, never started"
+
+
+def _program_version(host: HostFacts, program: ProgramVersion) -> str | None:
+    try:
+        line = host.value(program)
+    except FactUnknown as error:
+        if error.cause == FactBatch((program,)).hung.cause:
+            raise
+        return "installed, does not start"
+    return line and re.sub(r"^Docker version (\S+?),? .*", r"\1", line.removeprefix("mesos "))
+
+
+def _registry_image(site: Site, host: HostFacts) -> str | None:
+    containers = host.value(AllContainers()) or ()
+    return next((container.image for container in containers if container.name == site.registry.container), None)
 
 
 def agreement(address: str, own: Sequence[str]) -> str:
@@ -129,18 +137,16 @@ class Overview(Chapter):
     def addresses(self) -> Table:
         """0.2: the addresses that each host has, compared with its address in the parameters."""
         rows = []
-        hosts = self.hosts()
-        outputs = run_concurrently(
-            lambda host: hosts.only(host.name).run(machine_probe([host.address]))[host.name], self.site.hosts
-        )
-        for host, output in zip(self.site.hosts, outputs, strict=True):
-            if output.ok:
-                machine = MachineReport.read(output.stdout)
+        addresses = {host.name: host.address for host in self.site.hosts}
+        machines = self.hosts().examine(lambda host: MachineReport.read(host, [addresses[host.name]]))
+        for host in self.site.hosts:
+            machine = machines[host.name]
+            if not isinstance(machine, Unknown):
                 ip = machine.interface(host.address) or next(iter(machine.resolve(host.address)), host.address)
                 own = ", ".join((*machine.addresses, *machine.bridges))
                 rows.append((host.name, host.address, own, machine.hostname, agreement(ip, machine.addresses)))
             else:
-                rows.append((host.name, host.address, "", "", f"unreachable: {output.failure()}"))
+                rows.append((host.name, host.address, "", "", leftovers.unknown_state(machine)))
         frame = pd.DataFrame(rows, columns=["host", "in the parameters", "on the host", "hostname", "state"])
         return Table(frame, "addresses (IPv4)", states=("state",))
 
@@ -148,8 +154,8 @@ class Overview(Chapter):
     def software(self) -> Table:
         """0.3: the versions of the software on every host, which are also recorded."""
         rows = []
-        for host, output in self.hosts().run(question(self.site)).items():
-            installed = versions(self.site, output.stdout) if output.ok else dict.fromkeys(SOFTWARE, "no answer")
+        for host, answer in self.hosts().examine(partial(versions, self.site)).items():
+            installed = dict.fromkeys(SOFTWARE, "no answer") if isinstance(answer, Unknown) else answer
             self.versions(host, installed)
             rows.append({"host": host, **installed})
         return Table(pd.DataFrame(rows, columns=["host", *SOFTWARE]), "software", states=SOFTWARE)

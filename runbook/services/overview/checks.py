@@ -1,4 +1,4 @@
-"""The checks of preflight: pure functions that evaluate the report of a host.
+"""The checks of preflight: functions that evaluate the report of a host.
 
 A *problem* would make a chapter fail; a *warning* is something that an operator should know. The cause of a finding
 must be short, because it is shown in a table cell.
@@ -7,8 +7,10 @@ must be short, because it is shown in a table cell.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
+from runbook.concurrency import run_concurrently
 from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
@@ -16,22 +18,43 @@ from runbook.errors import (
     HostKeyRevoked,
     HostKeyUnknown,
     LoginShellFailed,
+    RunbookError,
     StepFailed,
 )
+from runbook.facts import FactUnknown, Found, Unknown
+from runbook.facts.disks import XfsHasFileTypes
+from runbook.facts.docker import docker_daemon
+from runbook.facts.files import text_of
+from runbook.facts.images import InspectedImage
+from runbook.facts.listeners import listeners
+from runbook.facts.system import Capacity, LoadableModule, ReaderId, loopback_names, os_release
+from runbook.facts.units import NO_UNIT, FailedUnits, SystemState
 from runbook.findings import Finding, Severity
-from runbook.remote.probes import ahead, listeners, loopback_names
+from runbook.remote.probes import ahead
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.docker.steps import needed_images
-from runbook.services.overview.host_report import DOCKER_POLICIES, DOCKER_ROOT, TOOLS, HostReport, required_space
-from runbook.services.versions.inventory import HostVersions, Inventory
+from runbook.services.overview.host_report import (
+    DOCKER_POLICIES,
+    DOCKER_ROOT,
+    FILE_SYSTEMS,
+    FIREWALLD,
+    PROGRAMS,
+    TOOLS,
+    HostReport,
+    docker_rivals,
+    has_zookeeper,
+    required_space,
+)
+from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import pending
-from runbook.services.versions.review import review
+from runbook.services.versions.review import VersionSurvey, review
 from runbook.services.versions.routes import Hop
 from runbook.services.versions.table import Component
 from runbook.services.zookeeper.install import NO_JAVA, is_declared
+from runbook.services.zookeeper.member import has_java
 from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps import saved
@@ -42,15 +65,17 @@ from runbook.wording import first
 UNPACKED = 3
 """The estimated size of an unpacked image, as a multiple of the size of its (possibly compressed) archive."""
 
+T = TypeVar("T")
 Check = Callable[[Site, HostReport], Finding]
 
 
 def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Finding, ...]]:
     """Return the findings by name of the check: for each check, one finding per host, in the order of `reports`."""
     skews = [report.skew for report in reports if report.output.ok]
-    cluster = Inventory.read(site, {report.host.name: report.output for report in reports})
-    hops = pending(cluster)
-    listed = {report.machine.identity: report.host for report in reversed(reports)}
+    surveys = _from_each(reports, lambda report: VersionSurvey.read(site, report.host, report.facts))
+    hops = pending(Inventory(site, {name: survey.versions for name, survey in surveys.items()}))
+    identities = _from_each(reports, lambda report: report.machine.identity)
+    listed = {identities.get(report.host.name): report.host for report in reversed(reports)}
     checks: dict[str, Check] = {
         "clock": lambda site, report: _clock(report, skews),
         "system": _system,
@@ -59,7 +84,7 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
         "systemd": _systemd,
         "tools": _tools,
         "docker": _docker,
-        "versions": lambda site, report: _versions(site, report, cluster.hosts[report.host.name], hops),
+        "versions": lambda site, report: _versions(site, report, hops),
         "address": lambda site, report: _address(report, listed[report.machine.identity]),
         "ports": _ports,
         "reach": _reach,
@@ -67,15 +92,36 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
     if site.saved_software:
         checks["software"] = _software
     results: dict[str, tuple[Finding, ...]] = {}
-    for report in reports:
-        findings = {**_login(report), **dict.fromkeys(checks, report.unknown())}
-        if report.output.ok:
-            for name, check in checks.items():
-                with suppress(StepFailed):  # the host lacks a tool, which `tools` reports
-                    findings[name] = check(site, report)
+    for findings in run_concurrently(partial(_findings, site, checks), reports):
         for name, finding in findings.items():
             results[name] = (*results.get(name, ()), finding)
     return results
+
+
+def _from_each(reports: Sequence[HostReport], read: Callable[[HostReport], T]) -> dict[str, T]:
+    """Return what the checks compare between hosts. A host on which it is unknown is left out: its check says why."""
+
+    def attempt(report: HostReport) -> tuple[str, T] | None:
+        try:
+            return report.host.name, read(report)
+        except RunbookError:
+            return None
+
+    return dict(filter(None, run_concurrently(attempt, [report for report in reports if report.output.ok])))
+
+
+def _findings(site: Site, checks: Mapping[str, Check], report: HostReport) -> dict[str, Finding]:
+    findings = {**_login(report), **dict.fromkeys(checks, report.unknown())}
+    if not report.output.ok:
+        return findings
+    for name, check in checks.items():
+        try:
+            findings[name] = check(site, report)
+        except StepFailed as error:
+            findings[name] = report.unknown(error)
+        except RunbookError as error:  # the connection was lost
+            return findings | {"reached": report.problem("no", error.message, error.hint or "")}
+    return findings
 
 
 # login, clock, system
@@ -100,9 +146,15 @@ def _login(report: HostReport) -> dict[str, Finding]:
     elif not report.output.ok:
         evidence = f"the login shell failed: {mask(report.output.stderr.strip())}"
         failed, finding = "login", report.problem("no shell", evidence, "give the user a POSIX login shell")
-    elif (uid := report.facts["uid"]) != "0":
+    elif isinstance(uid := report.facts[ReaderId()], Unknown):
+        hint = "check that the host has the programs timeout and id"
+        failed, finding = "sudo", report.problem("unknown", f"the host cannot be read: {uid}", hint)
+    elif isinstance(uid, Found) and uid.value != 0:
         evidence = f"{ssh.user} is not root, but every chapter needs root"
-        failed, finding = "sudo", report.problem(f"uid {uid}", evidence, "set ssh.become: sudo, or log in as root")
+        failed, finding = (
+            "sudo",
+            report.problem(f"uid {uid.value}", evidence, "set ssh.become: sudo, or log in as root"),
+        )
     become = "root" if ssh.become == "none" else "sudo"
     good = {"reached": "yes", "host key": "known", "login": ssh.user, "sudo": become}
     results: dict[str, Finding] = {}
@@ -124,8 +176,9 @@ def _clock(report: HostReport, skews: Sequence[float]) -> Finding:
 
 
 def _system(site: Site, report: HostReport) -> Finding:
-    name, version = report.facts.get("os_id", ""), report.facts.get("os_version", "")
-    system = report.facts.get("os", "unknown").removesuffix(" (Core)")
+    release = os_release(report.facts)
+    name, version = release.get("ID", ""), release.get("VERSION_ID", "")
+    system = release.get("PRETTY_NAME", "unknown").removesuffix(" (Core)")
     if name in ("centos", "rhel") and version.split(".")[0] == "7":
         return report.ok(system)
     evidence = f"{system} is not CentOS 7, for which the packages of the document are built (section 0.3)"
@@ -133,19 +186,22 @@ def _system(site: Site, report: HostReport) -> Finding:
 
 
 def _systemd(site: Site, report: HostReport) -> Finding:
-    state = report.facts["systemd"]
-    if report.facts["firewalld"] == "active":
+    answer = report.facts[SystemState()]
+    state = answer.value if isinstance(answer, Found) else ""
+    is_up = state in ("running", "starting", "degraded")
+    if is_up and (report.facts.value(FIREWALLD) or NO_UNIT).active == "active":
         evidence = "firewalld is active: it must open the ports of the cluster, and a reload removes Docker's rules"
         hint = f"open each port with firewall-cmd, with and without --permanent; if you must reload, {RESTART_DOCKER}"
         return report.warning("firewalld", evidence, hint)
     if state == "degraded":
-        evidence = f"failed units: {', '.join(report.values('failed'))}"
+        evidence = f"failed units: {', '.join(report.facts.need(FailedUnits()))}"
         return report.warning("degraded", evidence, "see systemctl --failed")
-    if state in ("running", "starting"):
+    if is_up:
         return report.ok(state)
     if set(report.host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot:
         return report.ok("not needed")
-    evidence = f"systemd does not manage this host ({state or 'no systemctl'}), but Mesos, Marathon and Docker need it"
+    reason = str(answer) if isinstance(answer, Unknown) else state or "no systemctl"
+    evidence = f"systemd does not manage this host ({reason}), but Mesos, Marathon and Docker need it"
     return report.problem(state or "none", evidence, "use a host that boots with systemd")
 
 
@@ -153,30 +209,23 @@ def _systemd(site: Site, report: HostReport) -> Finding:
 
 
 def _memory(site: Site, report: HostReport) -> Finding:
-    available = int(report.facts["memory"]) // 1024
+    capacity = report.facts.need(Capacity())
+    available = capacity.memory >> 20
     required = sum(ROLES[role].memory for role in report.host.roles)
-    summary = f"{available / 1024:.1f} GB, {report.facts['cpus']} CPUs"
+    summary = f"{available / 1024:.1f} GB, {capacity.processors} CPUs"
     if available >= required:
         return report.ok(summary)
     evidence = f"{available} MB of memory, but its roles need about {required} MB before the first task"
     return report.problem(summary, evidence, "add memory, or move roles to other hosts")
 
 
-def _disks(report: HostReport) -> Iterator[tuple[str, str, str]]:
-    """Yield the free kilobytes, mount point and path of each directory. Both paths may contain blanks."""
-    for line in report.values("disk"):
-        kilobytes, paths = line.split(" ", 1)
-        mount, _, path = paths.rpartition(" /")
-        yield kilobytes, mount, f"/{path}"
-
-
 def _disk(site: Site, report: HostReport) -> Finding:
     """Check that each filesystem has enough free space for all required directories on it."""
     required: dict[str, float] = {}
     free: dict[str, float] = {}
-    for kilobytes, mount, path in _disks(report):
-        required[mount] = required.get(mount, 0) + required_space(site, report.host)[path]
-        free[mount] = int(kilobytes) / (1 << 20)
+    for path, disk in report.disks(site).items():
+        required[disk.mount] = required.get(disk.mount, 0) + required_space(site, report.host)[path]
+        free[disk.mount] = disk.available / (1 << 30)
     summary = ", ".join(f"{gigabytes:.0f} GB at {mount}" for mount, gigabytes in free.items())
     short = [mount for mount in free if free[mount] < required[mount]]
     if not short:
@@ -187,7 +236,7 @@ def _disk(site: Site, report: HostReport) -> Finding:
 
 
 def _tools(site: Site, report: HostReport) -> Finding:
-    installed, roles = report.values("tool"), report.host.roles
+    installed, roles = report.facts.need(PROGRAMS), report.host.roles
     required = dict.fromkeys((*TOOLS, *(tool for role in roles for tool in ROLES[role].tools)))
     missing = [tool for tool in required if tool not in installed and tool != "java"]
     if missing:
@@ -195,8 +244,8 @@ def _tools(site: Site, report: HostReport) -> Finding:
         return report.problem(f"no {names}", f"missing: {names}", "install the missing programs")
     if "zookeeper" in roles and (finding := _zookeeper(site, report)):
         return finding
-    if not {"ss", "netstat"}.intersection(installed):
-        evidence = "without ss or netstat the owner of a port cannot be determined"
+    if "ss" not in installed:
+        evidence = "without ss the owner of a port cannot be determined"
         return report.warning("no ss", evidence, "install iproute (ss)")
     if "java" in required and "java" not in installed and not saved.java(site):
         evidence = "java is not in PATH: ZooKeeper and Marathon need it there, or JAVA_HOME in their settings"
@@ -209,13 +258,15 @@ def _zookeeper(site: Site, report: HostReport) -> Finding | None:
 
     Return None if nothing is wrong.
     """
-    if "zookeeper" not in report.facts and is_declared(site):
-        return None if "zookeeper_java" in report.facts or saved.java(site) else report.problem("no java", *NO_JAVA)
-    if "zookeeper" not in report.facts:
+    conf_dir, is_installed = site.zookeeper.conf_dir, has_zookeeper(site, report.facts)
+    if not is_installed and is_declared(site):
+        return None if saved.java(site) or has_java(report.facts, conf_dir) else report.problem("no java", *NO_JAVA)
+    if not is_installed:
         evidence = f"no bin/zkServer.sh in {site.zookeeper.home}, where Hadoop's distribution installs it (section 1.1)"
         hint = "correct zookeeper.home, or add Apache's archive under `artifacts` as `zookeeper`"
         return report.problem("no zkServer.sh", evidence, hint)
-    if not (differences := [*moved(site, report.output.stdout)]):
+    environment = text_of(report.facts, f"{conf_dir}/zookeeper-env.sh") or ""
+    if not (differences := [*moved(site, environment)]):
         return None
     _, evidences, hints = zip(*differences, strict=True)
     if any("ZOOPIDFILE" in evidence for evidence in evidences):
@@ -227,11 +278,13 @@ def _zookeeper(site: Site, report: HostReport) -> Finding | None:
 
 def _software(site: Site, report: HostReport) -> Finding:
     """Check that the packages of the parameter `software` fit the host, and name what their backup could not save."""
-    software, state = site.saved_software, report.output.stdout
+    software = site.saved_software
     assert software is not None
-    packages = saved.missing_on(site, report.host, software, state, "java" in report.values("tool"))
+    packages = saved.missing_on(site, report.host, software, report.facts, report.has("java"))
     try:
-        require_fit(software, packages, state)
+        require_fit(software, packages, report.facts)
+    except FactUnknown:
+        raise
     except StepFailed as error:
         return report.problem("another update level", error.message, error.hint or "")
     if lacks := [f"{item} ({reason})" for item, reason in software.contents.lacks]:
@@ -243,9 +296,9 @@ def _software(site: Site, report: HostReport) -> Finding:
 # versions
 
 
-def _versions(site: Site, report: HostReport, versions: HostVersions, hops: Mapping[Component, Hop]) -> Finding:
+def _versions(site: Site, report: HostReport, hops: Mapping[Component, Hop]) -> Finding:
     """Join the problems of a host's versions to one finding; without problems, join the warnings."""
-    findings = list(review(site, report.host, report.output.stdout, versions, hops))
+    findings = list(review(site, report.host, VersionSurvey.read(site, report.host, report.facts), hops))
     findings = [finding for finding in findings if finding.severity is Severity.PROBLEM] or findings
     if not findings:
         return report.ok("supported")
@@ -260,7 +313,8 @@ def _versions(site: Site, report: HostReport, versions: HostVersions, hops: Mapp
 def _docker(site: Site, report: HostReport) -> Finding:
     if "docker" not in report.host.roles:
         return report.ok("not needed")
-    if conflict := _docker_conflict(site.docker.package, site.docker.version, report):
+    installed = [package.name for package in report.facts.existing(docker_rivals(site))]
+    if conflict := _docker_conflict(site.docker.package, site.docker.version, installed, report):
         return conflict
     short = [
         f"{required:.1f} GB required at {mount} for archives and images, {free:.1f} GB free"
@@ -269,17 +323,26 @@ def _docker(site: Site, report: HostReport) -> Finding:
     ]
     if short:
         return report.problem("no space for images", "; ".join(short), "free space there")
-    if "overlay" not in report.facts or report.facts.get("ftype") == "0":
-        reason = f"XFS without ftype at {DOCKER_ROOT}" if "overlay" in report.facts else "no overlay in the kernel"
+    if reason := _without_overlay(site, report):
         evidence = f"{reason}: Docker then stores images in loop files, which are slow and fill up unnoticed"
         return report.warning("no overlay", evidence, f"use XFS with ftype=1 or ext4 for {DOCKER_ROOT}")
-    packages = [package for package in report.values("docker_package") if package not in DOCKER_POLICIES]
+    packages = [package for package in installed if package not in DOCKER_POLICIES]
     return report.ok(packages[0] if packages else "to be installed")
 
 
-def _docker_conflict(package: str, version: str | None, report: HostReport) -> Finding | None:
+def _without_overlay(site: Site, report: HostReport) -> str:
+    """Return why Docker cannot use the storage driver overlay; empty if it can."""
+    is_loaded = "overlay" in (text_of(report.facts, FILE_SYSTEMS.path) or "").split()
+    if not is_loaded and not report.facts.need(LoadableModule("overlay")):
+        return "no overlay in the kernel"
+    disk = report.disks(site)[DOCKER_ROOT]
+    if disk.type == "xfs" and not report.facts.need(XfsHasFileTypes(disk.mount)):
+        return f"XFS without ftype at {DOCKER_ROOT}"
+    return ""
+
+
+def _docker_conflict(package: str, version: str | None, installed: Sequence[str], report: HostReport) -> Finding | None:
     """Return a finding if installed software prevents the installation of Docker's package, otherwise None."""
-    installed = report.values("docker_package")
     others = [name for name in installed if name not in DOCKER_POLICIES]
     policies = [name for name in installed if name in DOCKER_POLICIES]
     if package in others:
@@ -297,25 +360,26 @@ def _docker_conflict(package: str, version: str | None, report: HostReport) -> F
         )
         hint = f"remove it first: yum remove {' '.join(policies)}; answer no if yum lists other packages too"
         return report.problem(policies[0], evidence, hint)
-    if "docker" in report.values("tool"):
+    if report.has("docker"):
         evidence = f"a docker command is installed that belongs to no package, and {package} may not replace it"
-        hint = (
-            "confirm that with `rpm -qf $(command -v docker)`, since a damaged rpm database looks the same; then drain "
-            "the host and remove it, which ends its containers"
-        )
+        hint = "drain the host and remove it, which ends its containers"
         return report.problem("not from a package", evidence, hint)
     return None
 
 
 def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, float]]:
-    """Return the GB required for missing images and the GB that are free, by mount point."""
-    present = report.values("image")
-    archives = [image.file for image in needed_images(site, report.host).values() if image.tag not in present]
+    """Return the GB required for missing images and the GB that are free, by mount point.
+
+    An image that Docker does not show, perhaps because it is stopped, needs its space.
+    """
+    images = {InspectedImage(image.tag): image.file for image in needed_images(site, report.host).values()}
+    report.facts.load(images)
+    archives = [file for image, file in images.items() if not isinstance(report.facts[image], Found)]
     size = sum(archive.stat().st_size for archive in archives if archive.is_file()) / (1 << 30)
     space: dict[str, tuple[float, float]] = {}
-    for kilobytes, mount, path in _disks(report):
+    for path, disk in report.disks(site).items():
         required = {state_path(): size, DOCKER_ROOT: size * UNPACKED}.get(path, 0.0)
-        space[mount] = space.get(mount, (0.0, 0.0))[0] + required, int(kilobytes) / (1 << 20)
+        space[disk.mount] = space.get(disk.mount, (0.0, 0.0))[0] + required, disk.available / (1 << 30)
     return space
 
 
@@ -325,7 +389,7 @@ def _space_for_images(site: Site, report: HostReport) -> dict[str, tuple[float, 
 def _address(report: HostReport, listed: HostParameters) -> Finding:
     """Check that the address leads to one of the host's interfaces. `listed`: the first host that is this machine."""
     address, machine = report.host.address, report.machine
-    loopback = loopback_names(report.output.stdout)
+    loopback = loopback_names(report.facts, address)
     if mapped := [entry for entry in loopback if entry[0] == address]:
         return _loopback(report, *mapped[0])
     if machine.interface(address) is None:
@@ -370,10 +434,13 @@ def _loopback(report: HostReport, name: str, address: str, line: int) -> Finding
 
 def _ports(site: Site, report: HostReport) -> Finding:
     """Check that each port is free, or in use by the service to which it belongs."""
-    processes = listeners(report.output.stdout)
-    if processes is None:
-        return report.warning("unknown", "the host cannot list the owners of ports", "install iproute (ss)")
-    containers = published(report.output.stdout)
+    try:
+        processes = listeners(report.facts, set(site.listening(report.host).values()))
+    except FactUnknown as error:
+        return report.warning(
+            "unknown", f"the host cannot list the owners of ports: {error.cause}", "install iproute (ss)"
+        )
+    containers, unknown = _containers(report)
     free, own, takeovers = 0, 0, []
     conflicts: dict[str, str] = {}
     for role, field, port in _ports_of(site, report.host):
@@ -399,11 +466,23 @@ def _ports(site: Site, report: HostReport) -> Finding:
     if conflicts:
         hints = dict.fromkeys(conflicts.values())
         return report.problem(f"{len(conflicts)} taken", "; ".join(conflicts), "; ".join(hints))
+    if unknown:
+        return report.unknown(unknown)
     summary = f"{free} free" + (f", {own} in use by their service" if own else "")
     if takeovers:
         cause = f"{summary}, {len(takeovers)} to be taken over"
         return report.warning(cause, "; ".join(takeovers), "review the plan of that section first")
     return report.ok(summary)
+
+
+def _containers(report: HostReport) -> tuple[Sequence[Published], FactUnknown | None]:
+    """Return the containers that may hold the port of a role, or why they are unknown."""
+    try:
+        if any(ROLES[role].created_in for role in report.host.roles) and docker_daemon(report.facts):
+            return published(report.facts), None
+    except FactUnknown as error:
+        return (), error
+    return (), None
 
 
 def _ports_of(site: Site, host: HostParameters) -> Iterator[tuple[Role, str, int]]:

@@ -1,27 +1,28 @@
-"""The report of a host for preflight, and the sh text that prints it."""
+"""The report of a host for preflight: its clock, its facts, and its ports as this machine sees them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from functools import cached_property
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import TunnelFailed
+from runbook.errors import RunbookError, TunnelFailed
+from runbook.facts import HostFacts
+from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, PathStatus
+from runbook.facts.listeners import ListeningSockets
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import NAME_FACTS, OS_RELEASE, Capacity, Programs, ReaderId
+from runbook.facts.units import SystemState, Unit
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import LISTENERS, OWN_NAMES, skew, timed, values
+from runbook.remote.probes import skew, timed
 from runbook.remote.ssh.routes import open_connection, through_ssh
-from runbook.remote.ssh.shell import Facts, facts, quote
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.machines import MachineReport, machine_probe
-from runbook.services.versions import review
-from runbook.services.zookeeper.process import JAVA
-from runbook.services.zookeeper.report import ENVIRONMENT
+from runbook.services.common.machines import MACHINE_FACTS, MachineReport
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps import daemons
-from runbook.steps.move_me import PUBLISHED
-from runbook.steps.saved import presence_probe
 
 CONNECT_TIMEOUT = 2.0
 """Seconds after which a port without any answer, not even a refusal, counts as closed by a firewall."""
@@ -31,6 +32,9 @@ TOOLS = (
     *("sort", "stat", "sync", "tail", "timeout", "tr", "xargs"),
 )
 """The programs that the scripts of steps and checks call."""
+PROGRAMS = Programs((*TOOLS, "rpm", "yum", "ss", "java", "docker"))
+FIREWALLD = Unit("firewalld")
+FILE_SYSTEMS = FileText("/proc/filesystems")
 (DOCKER_ROOT,) = ROLES["docker"].disk
 DOCKER_PACKAGES = (*daemons.DOCKER_PACKAGES, "docker-common", "podman-docker")
 """Packages with another Docker, which conflict with docker-engine."""
@@ -43,29 +47,30 @@ DOCKER_POLICIES = ("docker-selinux", "container-selinux")
 class HostReport:
     """The report of one host.
 
+    `output`: the readings of its clock, or why the login failed. `facts` fetches what a check needs beyond the usual.
     `reachable`: for each port that this machine tried, whether it answered, even if it refused the connection.
     `tunnelled`: they were tried through SSH. `no_tunnel`: why that was not possible.
     """
 
     host: HostParameters
     output: Output
+    facts: HostFacts = field(repr=False)
     reachable: Mapping[int, bool]
     tunnelled: bool = False
     no_tunnel: TunnelFailed | None = None
 
-    @cached_property
-    def facts(self) -> Facts:
-        """The values that occur once, by name."""
-        return facts(self.output.stdout)
-
-    @cached_property
+    @property
     def machine(self) -> MachineReport:
-        """The host's identity and addresses."""
-        return MachineReport.read(self.output.stdout)
+        """The host's identity and addresses. Raises FactUnknown."""
+        return MachineReport.read(self.facts, [self.host.address])
 
-    def values(self, key: str) -> tuple[str, ...]:
-        """Return the values that may occur several times."""
-        return values(self.output.stdout, key)
+    def has(self, program: str) -> bool:
+        """Return whether one of `PROGRAMS` is installed. Raises FactUnknown."""
+        return program in self.facts.need(PROGRAMS)
+
+    def disks(self, site: Site) -> dict[str, DiskSpace]:
+        """Return the file system of each directory that needs space. Raises FactUnknown."""
+        return {path: self.facts.need(Disk(path)) for path in required_space(site, self.host)}
 
     @property
     def skew(self) -> float:
@@ -76,9 +81,11 @@ class HostReport:
         """Return the result of a check that found nothing wrong."""
         return Finding(self.host.name, summary, "", "", Severity.OK)
 
-    def unknown(self) -> Finding:
-        """Return the result of a check that could not be evaluated."""
-        return Finding(self.host.name, "", "", "", Severity.UNKNOWN)
+    def unknown(self, error: RunbookError | None = None) -> Finding:
+        """Return the result of a check that could not be evaluated. Without `error`, another finding has the cause."""
+        if error is None:
+            return Finding(self.host.name, "", "", "", Severity.UNKNOWN)
+        return Finding(self.host.name, "unknown", error.message, error.hint or "", Severity.UNKNOWN)
 
     def warning(self, cause: str, evidence: str, hint: str) -> Finding:
         """Return something that an operator should know."""
@@ -91,13 +98,16 @@ class HostReport:
 
 def ask(site: Site, host: HostParameters, hosts: Hosts) -> HostReport:
     """Return the report of one host, and try its ports from this machine, by the route that the chapters take."""
-    output = hosts.only(host.name).run(question(site, host))[host.name]
-    ports = sorted(set(site.listening(host).values())) if output.ok else []
+    output, facts = hosts.only(host.name).run(timed(":"))[host.name], hosts.reading(host.name)
+    if not output.ok:
+        return HostReport(host, output, facts, {})
+    facts.load(_usual_facts(site, host))
+    ports = sorted(set(site.listening(host).values()))
     try:
         answers = run_concurrently(lambda port: _answers(host.address, port), ports)
     except TunnelFailed as error:
-        return HostReport(host, output, {}, no_tunnel=error)
-    return HostReport(host, output, dict(zip(ports, answers, strict=True)), through_ssh(host.address))
+        return HostReport(host, output, facts, {}, no_tunnel=error)
+    return HostReport(host, output, facts, dict(zip(ports, answers, strict=True)), through_ssh(host.address))
 
 
 def _answers(address: str, port: int) -> bool:
@@ -124,53 +134,26 @@ def required_space(site: Site, host: HostParameters) -> dict[str, float]:
     return space
 
 
-# A POSIX shell exits if the file that `.` reads is missing or malformed, so `.` runs in a subshell.
-_QUESTION = r"""
-echo "uid=$(id -u)"
-( . /etc/os-release && echo "os=$PRETTY_NAME" && echo "os_id=$ID" && echo "os_version=$VERSION_ID" ) 2>/dev/null
-echo "kernel=$(uname -r)"
-echo "cpus=$(getconf _NPROCESSORS_ONLN)"
-awk '$1 == "MemTotal:" {{ print "memory=" $2 }}' /proc/meminfo
-echo "systemd=$(systemctl is-system-running 2>/dev/null)"
-systemctl list-units --failed --no-legend --plain 2>/dev/null | awk '{{ print "failed=" $1 }}'
-echo "firewalld=$(systemctl is-active firewalld 2>/dev/null)"
-for t in {tools} rpm yum ss netstat java docker; do command -v "$t" >/dev/null 2>&1 && echo "tool=$t"; done
-for p in {paths}; do
-  d=$p; while [ ! -e "$d" ]; do d=$(dirname "$d"); done
-  df -Pk "$d" | awk -v p="$p" 'NR == 2 {{ print "disk=" $4, substr($0, index($0, " /") + 1), p }}'
-done
-if [ -x {zookeeper}/bin/zkServer.sh ]; then echo zookeeper=yes; fi
-"""
-
-# XFS as CentOS 7.2 creates it (ftype=0) does not support overlay. `modprobe -n` loads nothing.
-_DOCKER_QUESTION = r"""
-for p in {packages}; do rpm -q "$p" >/dev/null 2>&1 && echo "docker_package=$p"; done
-{{ grep -qw overlay /proc/filesystems || modprobe -n overlay; }} >/dev/null 2>&1 && echo overlay=yes
-d={root}; while [ ! -e "$d" ]; do d=$(dirname "$d"); done
-xfs_info "$(df -Pk "$d" | awk 'NR == 2 {{ print $6 }}')" 2>/dev/null | grep -o 'ftype=[01]'
-if command -v docker >/dev/null 2>&1; then
-  timeout 20 docker images --format '{{{{.Repository}}}}:{{{{.Tag}}}}' 2>/dev/null | sed 's/^/image=/'
-fi
-"""
+def docker_rivals(site: Site) -> list[InstalledPackage]:
+    """Return the facts of Docker's package, and of all that may conflict with it."""
+    return list(map(InstalledPackage, dict.fromkeys((site.docker.package, *DOCKER_PACKAGES, *DOCKER_POLICIES))))
 
 
-def question(site: Site, host: HostParameters) -> str:
-    """Return the sh text that prints the report of a host. It changes nothing."""
-    text = _QUESTION.format(
-        tools=" ".join(TOOLS),
-        paths=" ".join(map(quote, required_space(site, host))),
-        zookeeper=quote(site.zookeeper.home),
-    )
+def zookeeper_script(site: Site) -> PathStatus:
+    """Return the fact of zkServer.sh."""
+    return PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")
+
+
+def has_zookeeper(site: Site, host: HostFacts) -> bool:
+    """Return whether ZooKeeper is installed in the home of the parameters. Raises FactUnknown."""
+    script = host.value(zookeeper_script(site))
+    return script is not None and script.kind == "file" and bool(script.mode & 0o111)
+
+
+def _usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
+    yield from (ReaderId(), OS_RELEASE, Capacity(), SystemState(), FIREWALLD, PROGRAMS, ListeningSockets())
+    yield from (*MACHINE_FACTS, *NAME_FACTS, *map(Disk, required_space(site, host)))
     if "zookeeper" in host.roles:
-        text += ENVIRONMENT.format(conf=quote(site.zookeeper.conf_dir))
-        text += f"{JAVA}! has_java {quote(site.zookeeper.conf_dir)} || echo zookeeper_java=yes\n"
+        yield from (zookeeper_script(site), FileText(f"{site.zookeeper.conf_dir}/zookeeper-env.sh"))
     if "docker" in host.roles:
-        packages = " ".join(map(quote, dict.fromkeys((site.docker.package, *DOCKER_PACKAGES, *DOCKER_POLICIES))))
-        text += _DOCKER_QUESTION.format(packages=packages, root=DOCKER_ROOT)
-    if software := site.saved_software:
-        text += presence_probe(software, software.contents.packages)
-    text += machine_probe([host.address])
-    text += review.question(site, host)
-    if any(ROLES[role].created_in for role in host.roles):
-        text += f"if command -v docker >/dev/null 2>&1; then\n{PUBLISHED}fi\n"
-    return timed(f"{text}{OWN_NAMES}own_names {quote(host.address)}\n{LISTENERS}")
+        yield from (FILE_SYSTEMS, *docker_rivals(site))

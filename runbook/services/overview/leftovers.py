@@ -10,14 +10,22 @@ import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 import pandas as pd
 
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import Facts, facts, quote
+from runbook.facts import FactUnknown, Found, HostFacts, Unknown
+from runbook.facts.containers import AllContainers
+from runbook.facts.daemons import main_pid
+from runbook.facts.disks import QuickUsage
+from runbook.facts.files import FileText, FileTree, HostFile, PathStatus, RealPath, text_of
+from runbook.facts.packages import ChangedFiles, InstalledPackage
+from runbook.facts.processes import Process, WorkingDirectories
+from runbook.remote.hosts import Hosts
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
+from runbook.services.zookeeper.config import zoo_cfg_path
+from runbook.services.zookeeper.member import ConfigFiles, is_directory
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import familiar, repository
@@ -28,6 +36,8 @@ ARCHIVES = ("centos", "mysql", "registry", "hyper_registry_web")
 """The archives that the document uploads to /tmp (5.3, 6.1, 7.1, 8.1)."""
 IMAGES = frozenset({"registry", "hyper/docker-registry-web", "atcol/docker-registry-ui"})
 """The images that the document starts manually (7.3, 8.2, 8.3.1)."""
+_RSYSLOG, _RSYSLOG_RULES = FileText("/etc/rsyslog.conf"), FileTree("/etc/rsyslog.d")
+_STOP = re.compile(r"(?m)^([^#\n]*[ \t])?(stop|~)[ \t\r]*$")  # older versions write `~`
 
 
 @dataclass(frozen=True)
@@ -51,125 +61,136 @@ class ManualLeftover:
 def table(site: Site, hosts: Hosts) -> Table:
     """Return the leftovers of each host."""
     rows = []
-    outputs = hosts.run(question(site))
-    for host in hosts:
-        output = outputs[host.name]
-        if output.ok:
-            remains = leftovers(site, host, output)
-            rows += [(host.name, item.section, item.item, item.state, item.removal) for item in remains]
-        else:
-            rows.append((host.name, "", "", f"unreachable: {output.failure()}", ""))
+    for name, items in ask(site, hosts).items():
+        for item in items:
+            if isinstance(item, Unknown):
+                rows.append((name, "", "", unknown_state(item), ""))
+            else:
+                rows.append((name, item.section, item.item, item.state, item.removal))
     frame = pd.DataFrame(rows, columns=["host", "section", "what is left", "state", "how to remove it"])
     heading = "leftovers of a manual installation" if rows else "no leftovers of a manual installation"
     return Table(frame, heading, states=("state",))
 
 
-# the question
-
-_FILES = r"""
-for f in {archives}; do [ -f "$f" ] && echo "archive=$(stat -c %s "$f") $f"; done
-for f in "$HOME/mysql.json" /root/mysql.json /tmp/mysql.json; do
-  grep -q PASSWORD "$f" 2>/dev/null && echo "secret=$f"
-done
-for p in {packages}; do
-  rpm -q "$p" >/dev/null 2>&1 || continue
-  rpm -V --nodeps "$p" 2>/dev/null | sed -n "s|^..5[^ ]* .* \(/[^ ]*/systemd/system/[^ ]*\)\$|unit=$p \1|p"
-done
-"""
-_ZOOKEEPER = r"""
-d=$(sed -n 's/^ *dataDir *= *//p' {conf}/zoo.cfg 2>/dev/null | tail -n 1 | tr -d '\r' | sed 's|/* *$||')
-if [ -n "$d" ] && [ -f {conf}/myid ] && [ "$(readlink -f "$d/myid")" != "$(readlink -f {conf}/myid)" ]; then
-  echo "myid=$(head -n 1 {conf}/myid)"
-fi
-"""
-_SLAVE = r"""
-if [ -d {work_dir} ]; then
-  pid=$(systemctl show -p MainPID {unit} 2>/dev/null | sed 's/.*=//')
-  w=$(tr '\0' '\n' 2>/dev/null < "/proc/$pid/cmdline" | sed -n 's/^--work_dir=//p')
-  [ -n "$w" ] || w=$(tr '\0' '\n' 2>/dev/null < "/proc/$pid/environ" | sed -n 's/^MESOS_WORK_DIR=//p')
-  case ${{pid:-0}} in (0) w=none;; esac
-  n=$(ls -l /proc/[0-9]*/cwd 2>/dev/null | grep -c ' -> {work_dir}\(/\|$\)')
-  echo "work_dir=$(du -sk {work_dir} 2>/dev/null | cut -f 1) $n ${{w:-{work_dir}}}"
-fi
-"""
-# `stop`, or `~` as older versions write it
-_RULES = r"""
-for f in /etc/rsyslog.conf /etc/rsyslog.d/*.conf; do
-  grep -Eq {rule} "$f" 2>/dev/null || continue
-  if grep -Eq '^[^#]*([[:space:]]|^)(stop|~)[[:space:]]*$' "$f"; then echo "rules=stop $f"; else echo "rules=on $f"; fi
-done
-"""
-_CONTAINERS = r"""
-if command -v docker >/dev/null 2>&1; then
-  timeout 30 docker ps -a --format 'container={{.Names}}\t{{.Image}}\t{{.Ports}}\t{{.Status}}' 2>/dev/null
-fi
-"""
+def unknown_state(answer: Unknown) -> str:
+    """Return the state in a table for what could not be read."""
+    return f"unknown: {answer}" if isinstance(answer.error, FactUnknown) else f"unreachable: {answer}"
 
 
-def question(site: Site) -> str:
-    """Return the sh text that prints what `leftovers` evaluates. It changes nothing."""
-    packages = dict.fromkeys(site.value(facts.package) for facts in ROLES.values() if facts.package)
-    text = _FILES.format(
-        archives=" ".join(quote(f"/tmp/{name}.tar") for name in ARCHIVES), packages=" ".join(map(quote, packages))
-    )
-    text += _ZOOKEEPER.format(conf=quote(site.zookeeper.conf_dir))
-    if not (_in_default(site.mesos.slave.work_dir) or _in_default(site.mesos.master.work_dir)):
-        text += _SLAVE.format(work_dir=DEFAULT_WORK_DIR, unit=SLAVE)
-    programs = "|".join(map(re.escape, site.syslog.programs))
-    return text + _RULES.format(rule=quote(f"^[^#]*programname.*({programs})")) + _CONTAINERS + ":\n"
+def ask(site: Site, hosts: Hosts) -> dict[str, list[ManualLeftover | Unknown]]:
+    """Return the `leftovers` of each host by its name. Raises nothing."""
+    members = {host.name: host for host in hosts}
+    answers = hosts.examine(lambda facts: list(leftovers(site, members[facts.name], facts)))
+    return {name: [answer] if isinstance(answer, Unknown) else answer for name, answer in answers.items()}
 
 
-# the answer
+def leftovers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[ManualLeftover | Unknown]:
+    """Yield the leftovers on a host, and `Unknown` for each kind that cannot be read. Raises errors of the connection."""
+    archives = [PathStatus(f"/tmp/{name}.tar") for name in ARCHIVES]
+    definitions = [FileText(f"{home}/mysql.json") for home in (f"/home/{host.ssh.user}", "/root", "/tmp")]
+    myid = FileText(f"{site.zookeeper.conf_dir}/myid")
+    facts.load([*archives, *definitions, myid, PathStatus(DEFAULT_WORK_DIR), _RSYSLOG, _RSYSLOG_RULES, AllContainers()])
+    for kind in (
+        _myid(site, facts, myid.path),
+        _work_dir(site, facts),
+        _syslog_rules(site, facts),
+        _units(site, facts),
+        _containers(site, host, facts),
+        _archives(facts, archives),
+        _passwords(facts, definitions),
+    ):
+        try:
+            yield from kind
+        except FactUnknown as error:
+            yield Unknown(error.cause, error)
 
 
-def leftovers(site: Site, host: HostParameters, output: Output) -> Iterator[ManualLeftover]:
-    """Yield the leftovers in a host's answer to `question`."""
-    reported = facts(output.stdout)
-    if "myid" in reported:
-        path = f"{site.zookeeper.conf_dir}/myid"
-        item = f"{path} ({reported['myid']}): ZooKeeper reads the one in {site.zookeeper.data_dir}"
+def _archives(facts: HostFacts, archives: list[PathStatus]) -> Iterator[ManualLeftover]:
+    for file in facts.existing(archives):
+        if file.kind == "file":
+            item = f"{file.path}, {size(file.size)}, an imported archive"
+            yield ManualLeftover("5.3", item, "", f"rm {shlex.quote(file.path)}")
+
+
+def _passwords(facts: HostFacts, definitions: list[FileText]) -> Iterator[ManualLeftover]:
+    for file in facts.existing(definitions):
+        if file.kind == "file" and "PASSWORD" in file.text:
+            removal = f"rm {shlex.quote(file.path)}, and change the passwords: they have been readable"
+            yield ManualLeftover("6.2", f"{file.path}, with MySQL's passwords in clear text", "", removal)
+
+
+def _myid(site: Site, facts: HostFacts, path: str) -> Iterator[ManualLeftover]:
+    text = text_of(facts, path)
+    if text is None or not (data_dir := ConfigFiles(facts, zoo_cfg_path(site)).path_of("dataDir")):
+        return
+    used, other = facts.existing([RealPath(f"{data_dir.rstrip('/')}/myid"), RealPath(path)])
+    if used != other:
+        number = text.partition("\n")[0]
+        item = f"{path} ({number}): ZooKeeper reads the one in {site.zookeeper.data_dir}"
         yield ManualLeftover("2.2.1", item, "", f"rm {shlex.quote(path)}")
-    if "work_dir" in reported:
-        yield _work_dir(reported)
-    yield from _syslog_rules(site, output.stdout)
-    for line in values(output.stdout, "unit"):
-        package, path = line.split(" ", 1)
-        yield _unit(site, package, path)
-    yield from _containers(site, host, output.stdout)
-    for line in values(output.stdout, "archive"):
-        count, path = line.split(" ", 1)
-        yield ManualLeftover("5.3", f"{path}, {size(int(count))}, an imported archive", "", f"rm {shlex.quote(path)}")
-    for path in dict.fromkeys(values(output.stdout, "secret")):
-        removal = f"rm {shlex.quote(path)}, and change the passwords: they have been readable"
-        yield ManualLeftover("6.2", f"{path}, with MySQL's passwords in clear text", "", removal)
 
 
 def _in_default(work_dir: str) -> bool:
     return PurePosixPath(work_dir).is_relative_to(DEFAULT_WORK_DIR)
 
 
-def _work_dir(reported: Facts) -> ManualLeftover:
-    kilobytes, processes, current = reported["work_dir"].split(" ", 2)
-    use = "work_dir of the slave until chapter 3 changes it" if _in_default(current) else ""
-    if not use and int(processes):
-        use = f"{plural(int(processes), 'process', 'processes')} of earlier tasks"
-    item = f"{DEFAULT_WORK_DIR}, {size(int(kilobytes or 0) * 1024)}, the slave's default work_dir"
+def _work_dir(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+    is_desired = _in_default(site.mesos.slave.work_dir) or _in_default(site.mesos.master.work_dir)
+    if is_desired or not is_directory(facts, DEFAULT_WORK_DIR):
+        return
+    use = ""
+    if _in_default(_slave_work_dir(facts)):
+        use = "work_dir of the slave until chapter 3 changes it"
+    elif processes := sum(map(_in_default, facts.need(WorkingDirectories()))):
+        use = f"{plural(processes, 'process', 'processes')} of earlier tasks"
+    usage = facts[QuickUsage(DEFAULT_WORK_DIR)]
+    amount = size(usage.value) if isinstance(usage, Found) else "of unknown size"
     removal = f"rm -rf {DEFAULT_WORK_DIR}, once nothing uses it, and no sandbox or persistent volume in it is needed"
-    return ManualLeftover("3", item, use, removal)
+    yield ManualLeftover("3", f"{DEFAULT_WORK_DIR}, {amount}, the slave's default work_dir", use, removal)
 
 
-def _syslog_rules(site: Site, text: str) -> Iterator[ManualLeftover]:
-    for line in values(text, "rules"):
-        stops, path = line.split(" ", 1)
+def _slave_work_dir(facts: HostFacts) -> str:
+    """Return the work_dir of the running slave; empty if none runs."""
+    pid = main_pid(facts, SLAVE)
+    slave = facts.value(Process(pid)) if pid else None
+    if slave is None:
+        return ""
+    for word in slave.arguments:
+        if word.startswith("--work_dir="):
+            return word.removeprefix("--work_dir=")
+    return slave.environment.get("MESOS_WORK_DIR") or DEFAULT_WORK_DIR
+
+
+def rsyslog_rules(facts: HostFacts, programs: str) -> list[HostFile]:
+    """Return the files of rsyslog with a rule for programs that a regular expression matches. Raises FactUnknown."""
+    included = (file for file in facts.value(_RSYSLOG_RULES) or () if file.path == f"{_RSYSLOG_RULES.path}/{file.name}")
+    files = [*facts.existing([_RSYSLOG]), *(file for file in included if fnmatchcase(file.name, "[!.]*.conf"))]
+    rule = re.compile(rf"(?m)^[^#\n]*programname.*({programs})")
+    return [file for file in files if file.kind == "file" and rule.search(file.text)]
+
+
+def _syslog_rules(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+    for file in rsyslog_rules(facts, "|".join(map(re.escape, site.syslog.programs))):
+        path = file.path
         if path != site.syslog.config:
             item = f"{path} has rules for the same programs: their lines are written twice, or not at all"
             removal = f"remove them from {path}, then `systemctl restart rsyslog`; {site.syslog.config} has the rules"
             yield ManualLeftover("2.2.7", item, "", removal)
-        elif stops != "stop":
+        elif not _STOP.search(file.text):
             item = f"{path} has rules without `stop`: every line is also written to the system log"
             yield ManualLeftover(
                 "2.2.7", item, "until chapter 2 runs", "chapter 2 replaces the file and keeps a backup"
             )
+
+
+def _units(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
+    names = dict.fromkeys(site.value(role.package) for role in ROLES.values() if role.package)
+    changes = [ChangedFiles(package.name) for package in facts.existing(map(InstalledPackage, names))]
+    facts.load(changes)
+    for package in changes:
+        for file in facts.value(package) or ():
+            if "5" in file.flags and "/systemd/system/" in file.path:
+                yield _unit(site, package.name, file.path)
 
 
 def _unit(site: Site, package: str, path: str) -> ManualLeftover:
@@ -187,12 +208,12 @@ def _unit(site: Site, package: str, path: str) -> ManualLeftover:
     return ManualLeftover("7.2", item, "Docker and its trust in the registry depend on it", removal)
 
 
-def _containers(site: Site, host: HostParameters, text: str) -> Iterator[ManualLeftover]:
+def _containers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[ManualLeftover]:
     managed = {getattr(site, role).container: getattr(site, role).port for role in host.roles if ROLES[role].created_in}
     keys = {site.registry.image, site.registry_web.image}
     repositories = IMAGES | {repository(image.tag) for key, image in site.images.items() if key in keys}
-    for line in values(text, "container"):
-        name, image, ports, status = line.split("\t")
+    for container in facts.value(AllContainers()) or ():
+        name, image, ports, status = container.name, container.image, container.ports, container.status
         replaced = name.removesuffix(".replaced") in managed and name not in managed
         known = repository(familiar(image)) in repositories or repository(image).rpartition("/")[2] == "registry"
         if name in managed or name.startswith(TASK_PREFIX) or not (known or replaced):

@@ -1,6 +1,6 @@
 """Preflight: whether the files of a site and its hosts are ready, for `runbook check` and chapter 0.
 
-Every host is asked once over SSH, all at the same time (`host_report`), and the answers are evaluated (`checks`).
+All hosts are read over SSH at the same time (`host_report`), and their facts are evaluated (`checks`).
 """
 
 from __future__ import annotations
@@ -69,13 +69,17 @@ class Preflight:
         frame = self.frame.T.rename_axis("check") if len(self.frame) <= WIDEST else self.frame
         tables = [Table(frame, self.heading, states=tuple(frame.columns))]
         rows = []
-        for severity, local in ((Severity.PROBLEM, self.problems), (Severity.WARNING, self.unused)):
+        for severity, local in (
+            (Severity.PROBLEM, self.problems),
+            (Severity.WARNING, self.unused),
+            (Severity.UNKNOWN, ()),
+        ):
             state = f"{severity.symbol} {severity}"
             rows += [(state, "this machine", item.place, f"{item.field}: {item.message}", item.hint) for item in local]
             hosts: dict[tuple[str, str, str], list[str]] = {}
             for check, findings in self.checks.items():
                 for finding in findings:
-                    if finding.severity is severity:
+                    if finding.severity is severity and (finding.cause or finding.evidence):
                         hosts.setdefault((check, finding.evidence, finding.hint), []).append(finding.subject)
             rows += [(state, ", ".join(names), *texts) for texts, names in hosts.items()]
         if rows:
@@ -111,8 +115,9 @@ def run(site: Site, hosts: Hosts | None = None) -> Preflight:
     connected = hosts or Hosts.of(site)
     try:
         reports = run_concurrently(lambda host: ask(site, host, connected), site.hosts, name="preflight")
+        checks = evaluate(site, reports)
     finally:
         if hosts is None:
             connected.close()
     problems = (*site.missing_files(), *site.missing_secrets())
-    return Preflight(site.name, problems, evaluate(site, reports), tuple(site.without_effect()))
+    return Preflight(site.name, problems, checks, tuple(site.without_effect()))

@@ -10,13 +10,14 @@ from dataclasses import replace
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import EndpointUnreachable, RunbookError
+from runbook.remote.engine.fetching import host_facts
 from runbook.remote.engine.step import Step
+from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import Piece
 from runbook.services.common.daemon.protection import url_file, with_digest
-from runbook.services.common.machines import MachineReport, is_numeric, is_relative, machine_probe
+from runbook.services.common.machines import MachineReport, is_numeric, is_relative
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory
 
@@ -71,29 +72,23 @@ def machine_of(host: HostParameters, *names: str) -> MachineReport | None:
     """
     login, names = _login(host), names or (host.address,)
     if (login, names) not in _machines and _silent_until.get(login, 0) <= time.monotonic():
-        if output := _resolved_on(host.name, login, names):
-            _machines[login, names] = MachineReport.read(output)
+        if machine := _resolved_on(host.name, login, names):
+            _machines[login, names] = machine
         else:
             _silent_until[login] = time.monotonic() + _RETRY_AFTER
     return _machines.get((login, names))
-
-
-def lookup_script(name: str, *more: str) -> str:
-    """Return the sh text that prints a machine's report with the addresses of names, for any user."""
-    return f"PATH=$PATH:/usr/sbin:/sbin{machine_probe([name, *more])}"
 
 
 def _login(host: HostParameters) -> Login:
     return replace(Login.of(host), become=False)
 
 
-def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> str | None:
+def _resolved_on(resolver: str, login: Login, names: tuple[str, ...]) -> MachineReport | None:
     try:
         with closing(SshSession(resolver, login)) as session:
-            frame = session.execute([Piece("0", lookup_script(*names))], time.monotonic() + 30).frames.get("0")
+            return MachineReport.read(host_facts(session, Mode.APPLY), names)
     except RunbookError:
         return None
-    return frame.out if frame else None
 
 
 def _likely_interface(host: HostParameters, machine: MachineReport) -> str | None:
