@@ -48,26 +48,6 @@ def recorded(name: str) -> Output:
     return Output((RECORDED / name).read_text(), "", 0)
 
 
-def state(
-    container: str | Mapping[str, Any] | None,
-    image: str = IMAGE,
-    holder: str | Mapping[str, Any] | None = None,
-    more: str = "",
-) -> str:
-    """Return the output of a container step's probe if there is this container (a recorded one by its name).
-
-    `holder` is the container that publishes its port.
-    """
-    text = f"image={image and f'{image} {json.dumps(IMAGES[IMAGE])}'}\nlog_driver=json-file\nruntime=runc\ndaemon=\n"
-    for key, value in (("container", container), ("holder", holder)):
-        inspected = CONTAINERS[value] if isinstance(value, str) else value
-        if inspected:
-            text += f"{key}={json.dumps(inspected)}\n"
-            if inspected["Image"] != image:
-                text += f"own={inspected['Image']} {json.dumps(IMAGES.get(inspected['Image']))}\n"
-    return text + more
-
-
 def archive(file: Path, *tags: str, config: bytes = b'{"os": "linux"}') -> tuple[str, str]:
     """Write an archive of one image with `tags`. Return the SHA-256 of the file and the id of the image."""
     name = f"{hashlib.sha256(config).hexdigest()}.json"

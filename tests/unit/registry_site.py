@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 from pathlib import Path
 from typing import Any
 
@@ -61,9 +60,3 @@ def inspected(name: str, port: int, container_port: int, environment: dict[str, 
         "HostConfig": {"PortBindings": bindings},
         "NetworkSettings": {"Ports": bindings},
     }
-
-
-def configuration(container_id: str) -> str:
-    """Return what a probe prints about the config.yml of a container with the official image."""
-    text = base64.b64encode(b"version: 0.1\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}").decode()
-    return f"registry_config={container_id} {text} /etc/docker/registry/config.yml\n"

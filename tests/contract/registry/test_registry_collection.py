@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -32,19 +33,19 @@ ORPHAN = layer("orphan")
 
 DOCKER = """\
 case $* in
-  (*'{{.Id}} registry') echo 1;;
-  (*' container={{json .}} 1') cat container;;
-  ('exec 1 cat '*) echo 'storage: {filesystem: {rootdirectory: /images}}';;
-  (*.State.Running*) echo true;;
+  (*' -f '*.State.Running*) echo true;;
+  (*' -f '*) ;;
+  ('inspect --type container '*) shift 3; separator=[
+    for id; do printf %s "$separator"; cat "container-$id"; separator=,; done; echo ];;
+  ('exec 1 head '*) printf '%s\\n' "==> $7 <==" 'storage: {filesystem: {rootdirectory: /images}}';;
   ('exec registry registry '*)
     shift 3
     for word; do shift; case $word in (*.yml) word=CONFIG;; esac; set -- "$@" "$word"; done
     exec BINARY "$@";;
-  ('version -f '*) [ -e hangs ] || echo 1.11.1;;
-  ('ps -q --no-trunc') [ ! -e running ] || echo 2;;
-  (*RestartPolicy*' 2') cat running;;
+  (info) [ -e hangs ] || echo 'Server Version: 1.11.1';;
+  ('ps '*) echo 'CONTAINER ID'; [ ! -e running ] || cat running;;
 esac"""
-SYSTEMCTL = "printf '%s\\n' LoadState=loaded ActiveState=active MainPID=$$"
+SYSTEMCTL = "printf '%s\\n' LoadState=loaded ActiveState=active MainPID={pid}"
 
 
 class FakeMarathon(Marathon):
@@ -135,14 +136,15 @@ def cluster(binary: Path, is_2_3: bool, tmp_path: Path, monkeypatch: pytest.Monk
         servers = stack.enter_context(fleet.running(tmp_path, 1))
         host = servers["node1"]
         host.program("docker", DOCKER.replace("BINARY", str(binary)).replace("CONFIG", str(tmp_path / "config.yml")))
-        host.program("systemctl", SYSTEMCTL)
+        host.program("systemctl", SYSTEMCTL.format(pid=os.getpid()))
         container = {
             "Id": "1",
             "Name": "/registry",
             "Config": {},
+            "State": {"Running": True},
             "HostConfig": {"Binds": [f"{tmp_path}/data:/images"]},
         }
-        (host.home / "container").write_text(f"container={json.dumps(container)}\n")
+        (host.home / "container-registry").write_text(json.dumps(container))
         roles = ["zookeeper", "mesos_master", "marathon", "docker", "registry"]
         site = servers.site(
             hosts=[{"name": "node1", "address": "127.0.0.1", "roles": roles, "ssh": {"port": host.port}}],
@@ -251,7 +253,11 @@ def test_an_image_that_is_named_by_digest_refuses(cluster: Cluster, user: str) -
         case "pod":
             cluster.marathon.listed_pods = [{"id": "/pod", "containers": [{"image": {"id": image}}, {}]}]
         case _:
-            (cluster.home / "running").write_text(f"container=/cache always {image}\n")
+            state = {"Running": True, "Restarting": False, "StartedAt": "2016-06-03T09:12:50Z"}
+            cache = {"Id": "2", "Name": "/cache", "Config": {"Image": image}, "State": state}
+            cache["HostConfig"] = {"RestartPolicy": {"Name": "always"}}
+            (cluster.home / "container-2").write_text(json.dumps(cache))
+            (cluster.home / "running").write_text(f"2|cache|{image}||||\n")
     named = rf"a@{cluster.manifests['a']} \(used by {user}\)"
     cluster.require_refused(named, untagged=True)
     with pytest.raises(StepFailed, match=named):

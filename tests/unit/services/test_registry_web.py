@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from container_hosts import with_containers
 from fake_registry import FakeRegistry
 from loopback import Loopback, answer
 from registry_site import inspected
@@ -488,5 +489,5 @@ def test_the_password_is_masked_in_logs_from_the_start(
     monkeypatch.setenv("TEST_REGISTRY_PASSWORD", "staple battery")
     chapter.RegistryWeb.open("site.yml").close()
     encoded = base64.b64encode(b"reader:staple battery").decode()
-    output = Output(f'container={{"Name": "/registry-web"}}\nlog=Setting basic auth header: {encoded}\n', "", 0)
-    assert ContainerReport.read(HOSTS["node2"], "registry-web", output).log == ("Setting basic auth header: ***",)
+    host = with_containers({"Name": "/registry-web"}, log=[f"Setting basic auth header: {encoded}"])
+    assert ContainerReport.read(HOSTS["node2"], "registry-web", host.facts()).log == ("Setting basic auth header: ***",)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import subprocess
@@ -14,6 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from container_hosts import with_containers
 from docker_payloads import answer
 from local_host import PRESENT, LocalHost
 from model_host import ModelHost
@@ -595,7 +595,8 @@ def test_the_registry_is_not_downgraded_over_oci_manifests() -> None:
         registry_notes("registry:2", "registry:2.3.0")
     running = {"Id": "1", "Name": "/registry", "Image": "sha256:2", "State": {"Running": True}}
     running["HostConfig"] = {"RestartPolicy": {"Name": "always"}}
-    state = f"image=sha256:1 {{}}\ncontainer={json.dumps(running | {'Config': {'Image': 'registry:2.8.2'}})}\n"
+    running["Config"] = {"Image": "registry:2.8.2"}
+    state = with_containers(running, images={"sha256:1": {}}, tagged="sha256:1").state()
     with pytest.raises(StepFailed, match="downgrade"):
         registry.container(registry_site()).plan(state)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import subprocess
@@ -12,11 +11,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from docker_payloads import CONTAINERS, IMAGE, TAG, archive, state
+from container_hosts import Inspected, listening, with_containers, without_docker
+from docker_payloads import CONTAINERS, IMAGE, IMAGES, TAG, archive
 from local_host import PRESENT, SHELLS, LocalHost
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
+from runbook.facts import FactUnknown, Unknown
+from runbook.facts.containers import InspectedContainer
+from runbook.facts.docker import DockerInfo, DockerReport
+from runbook.remote.engine.step import Change, ProbedState
 from runbook.remote.ssh.shell import Piece
 from runbook.remote.ssh.state_directory import artifact_path
 from runbook.secrets import Secret
@@ -24,7 +28,7 @@ from runbook.steps import containers, services
 from runbook.steps.containers import Container, published
 from runbook.steps.images import Image, archived, repository
 
-ABSENT = "silent=it is not installed\n"
+ABSENT = without_docker().state()
 ENVIRONMENT = {"REGISTRY_HTTP_SECRET": Secret("recorded-secret"), "REGISTRY_STORAGE_DELETE_ENABLED": "true"}
 
 
@@ -39,6 +43,17 @@ def registry(**other: Any) -> Container:
         "gate": containers.RECREATE,
     }
     return Container(**(fields | other))
+
+
+def model(container: str | Inspected | None, image: str = IMAGE, holder: str | Inspected | None = None) -> ModelHost:
+    """Return a host with this container (a recorded one by its name). `holder` publishes its port."""
+    present = [CONTAINERS[own] if isinstance(own, str) else own for own in (container, holder) if own]
+    images = {image: IMAGES[IMAGE], **IMAGES} if image else IMAGES
+    return with_containers(*present, images=images, tagged=image)
+
+
+def state(container: str | Inspected | None, image: str = IMAGE, holder: str | Inspected | None = None) -> ProbedState:
+    return model(container, image, holder).state()
 
 
 def changed(step: Container | Image, text: str) -> Change:
@@ -227,11 +242,11 @@ def test_a_container_that_does_not_run_steadily_is_started(
     assert change.diff.endswith(f"-state: {status}\n+state: running\n")
 
 
-def _diff(container: str | dict[str, Any], more: str = "") -> dict[str, str]:
+def _diff(container: str | dict[str, Any], host: ModelHost | None = None) -> dict[str, str]:
     """Return the unrequested options of a container; the recorded one runs `sleep 600`."""
     name = container if isinstance(container, str) else "paused"
     command = ("sh", "-c", "x=aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa; while :; do x=$x$x; done") if name == "oom" else ()
-    change = Container(name, TAG, restart="no", command=command).plan(state(container, more=more))
+    change = Container(name, TAG, restart="no", command=command).plan((host or model(container)).state())
     lines = (change.diff if change else "").splitlines()
     return {key: value for key, _, value in (line[1:].partition(": ") for line in lines if line[0] == "-")}
 
@@ -370,16 +385,21 @@ def test_fields_without_their_default_are_differences(field: str, value: Any, sh
 def test_defaults_of_the_daemon_are_no_difference() -> None:
     log = {"Type": "journald", "Config": {"max-size": "10m"}}
     inspected = CONTAINERS["paused"] | {"HostConfig": CONTAINERS["paused"]["HostConfig"] | {"LogConfig": log}}
-    settings = base64.b64encode(b'{"log-driver": "journald", "log-opts": {"max-size": "10m"}}').decode()
-    assert _diff(inspected, more=f"log_driver=journald\ndaemon={settings}\n").keys() == {"state"}
-    assert _diff(inspected, more="log_driver=journald\n").keys() == {"log-opt max-size"}
+    host = model(inspected)
+    host.given[DockerInfo] = DockerReport({"Logging Driver": "journald"})
+    assert _diff(inspected, host).keys() == {"log-opt max-size"}
+    host.write("/etc/docker/daemon.json", '{"log-driver": "journald", "log-opts": {"max-size": "10m"}}')
+    assert _diff(inspected, host).keys() == {"state"}
+    host.files.clear()
+    host.unit("docker", 7).run(7, "/usr/bin/dockerd", "--log-opt", "max-size=10m")
+    assert _diff(inspected, host).keys() == {"state"}
 
 
 def test_proxy_variables_of_the_client_are_no_difference() -> None:
     config = CONTAINERS["paused"]["Config"]
     inspected = CONTAINERS["paused"] | {"Config": config | {"Env": [*config["Env"], "https_proxy=http://proxy:3128"]}}
     assert _diff(inspected).keys() == {"env https_proxy"}
-    assert _diff(inspected, more="proxies=yes\n").keys() == {"state"}
+    assert _diff(inspected, model(inspected).write("/root/.docker/config.json", '{"proxies": {}}')).keys() == {"state"}
 
 
 def test_a_missing_variable_of_the_image_is_a_difference() -> None:
@@ -450,19 +470,32 @@ def test_other_containers_at_the_port_are_named(name: str, image: str, why: str,
 
 def test_a_process_at_the_port_is_named() -> None:
     with pytest.raises(StepFailed, match=r"port 8601 is held by pid 77 \(nginx: master\)") as refusal:
-        page().plan(state(None, more="listen=8601 77 nginx: master\nlisten=22 1 sshd\n"))
+        page().plan(listening(listening(model(None), 8601, 77, "nginx: master"), 22, 1, "sshd").state())
     assert "stop the process" in str(refusal.value)
     with pytest.raises(StepFailed, match="port 8601"):  # it could not be started either
-        page().plan(state(CONTAINERS["exited"] | {"Name": "/registry-web"}, more="listen=8601 77 nginx\n"))
+        page().plan(listening(model(CONTAINERS["exited"] | {"Name": "/registry-web"}), 8601, 77, "nginx").state())
+
+
+def test_a_holder_on_the_hosts_network_is_found_by_its_cgroup() -> None:
+    holder = CONTAINERS["paused"] | {"Name": "/web", "Image": "sha256:other", "Config": {"Image": "nginx:1.9"}}
+    host = listening(model(None, holder=holder), 8601, 77, "nginx", cgroups=f"1:cpu:/docker/{holder['Id']}\n")
+    with pytest.raises(StepFailed, match="port 8601 is held by the container web"):
+        host.plan(page())
+
+
+def test_a_container_that_cannot_be_inspected_is_not_created() -> None:
+    host = model("registry")
+    host.given[InspectedContainer] = Unknown("timed out")
+    with pytest.raises(FactUnknown, match="timed out"):
+        host.plan(registry())
 
 
 def test_published_ports_are_parsed() -> None:
-    lines = (
-        "published=02755d /flamboyant_cori dockerpart/tiny:1 8601/8080/tcp 8601/8080/tcp \n"
-        "published=507ee0 /registry dockerpart/tiny:1 8600/5000/udp /6000/tcp 32768/6000/tcp \n"
-        "published=c136ed /paused dockerpart/tiny:1 \n"
-    )
-    assert [(container.name, set(container.ports)) for container in published(lines)] == [
+    requested = {"5000/udp": [{"HostPort": "8600"}], "6000/tcp": [{"HostPort": ""}]}
+    chosen = {"6000/tcp": [{"HostPort": "32768"}], "7000/tcp": None}
+    other = CONTAINERS["registry"] | {"HostConfig": {"PortBindings": requested}, "NetworkSettings": {"Ports": chosen}}
+    host = with_containers(CONTAINERS["page"], other, CONTAINERS["paused"]).facts()
+    assert [(container.name, set(container.ports)) for container in published(host)] == [
         ("flamboyant_cori", {8601}),
         ("registry", {32768}),
         ("paused", set()),
@@ -498,7 +531,10 @@ def test_a_plan_works_before_docker_and_images_are_there(tiny: tuple[Image, str]
     step, _ = tiny
     assert changed(step, ABSENT).summary == "load tiny.tar, once Docker answers (it is not installed)"
     assert changed(step, ABSENT).uploads == ()
-    assert (changed(step, ABSENT).uncertain, changed(step, "silent=it is stopped\n").uncertain) == (False, True)
+    assert (
+        changed(step, ABSENT).uncertain,
+        changed(step, without_docker(Unknown("it is stopped")).state()).uncertain,
+    ) == (False, True)
     change = changed(registry(), ABSENT)
     assert change.summary == "create and start, once Docker answers (it is not installed)"
     assert "+volume /opt/registry: /var/lib/registry\n" in change.diff

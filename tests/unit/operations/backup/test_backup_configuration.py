@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 from backup_parts import restored, saved, summaries
 from fleet import Fleet, running
-from local_host import encoded
 
 from runbook.errors import BackupError
 from runbook.operations.backup import configuration
@@ -140,8 +139,8 @@ def test_a_mounted_configuration_of_the_registry_is_a_start_file(
 ) -> None:
     mount = {"Source": f"/etc/hub{file}", "Destination": f"/etc/docker/registry{file}", "RW": True}
     container = {"Id": "0", "Name": "/hub", "Config": {}, "HostConfig": {}, "Mounts": [mount]}
-    config = encoded("version: 0.1\nstorage: {filesystem: {rootdirectory: /images}}\n")
-    settings = RegistrySettings.read(container, f"registry_config=0 {config} /etc/docker/registry/config.yml\n")
+    config = "version: 0.1\nstorage: {filesystem: {rootdirectory: /images}}\n"
+    settings = RegistrySettings.read(container, config)
     monkeypatch.setattr(RegistrySettings, "ask", lambda hosts: settings)
     host = part.site.hosts[0].model_copy(update={"roles": ("registry",)})
     assert start_files(part.hosts, host) == StartFiles(("/etc/hub/config.yml",))

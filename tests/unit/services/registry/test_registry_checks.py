@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 from fake_registry import FakeRegistry, image
 from local_host import PRESENT, LocalHost
+from model_host import ModelHost, on_models
 from registry_site import ADDRESS, TLS, ZERO, site
 
 from runbook.errors import ManifestUnknown
+from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.hosts import Output
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import Piece, question
 from runbook.services.registry import ImageConfig, Registry, checks
@@ -86,15 +88,22 @@ OTHER = f"sha256:{'b' * 64}"
     ],
 )
 def test_the_name_of_another_image_is_not_used(
-    registry: FakeRegistry, on_host: str, current: str, in_registry: str | None, conflict: str
+    registry: FakeRegistry,
+    monkeypatch: pytest.MonkeyPatch,
+    on_host: str,
+    current: str,
+    in_registry: str | None,
+    conflict: str,
 ) -> None:
     own = image("own").config
     assert own is not None
     if in_registry:
         registry.push("a", "1", in_registry)
-    output = f"image={on_host}\nname={current}\n".replace("own", own.digest)
-    hosts = FakeHosts(output)
-    assert checks.name_conflict(hosts, "lab/userland:1", "node1:5000/a:1", "a", "1") == conflict  # type: ignore[arg-type]
+    ids = {"lab/userland:1": on_host, "node1:5000/a:1": current}
+    images = {name: ImageDetails({"Id": value.replace("own", own.digest)}) for name, value in ids.items() if value}
+    on_models(monkeypatch, lambda name: ModelHost(given={InspectedImage: lambda fact: images.get(fact.id)}))
+    with Hosts.of(site(), "registry") as hosts:
+        assert checks.name_conflict(hosts, "lab/userland:1", "node1:5000/a:1", "a", "1") == conflict
 
 
 # the image that is pulled after a garbage collection

@@ -2,30 +2,30 @@
 
 from __future__ import annotations
 
-import json
-import shutil
-import subprocess
-from pathlib import Path
 from typing import Any
 
 import pytest
+from container_hosts import listening, with_containers, without_docker
+from model_host import ModelHost
 from registry_site import inspected, site
 
 from runbook.errors import HostUnreachable
+from runbook.facts import Unknown
+from runbook.facts.containers import ContainerLog
+from runbook.facts.listeners import ListeningSockets
 from runbook.findings import Finding
-from runbook.remote.hosts import Output
-from runbook.services.registry.container import ContainerReport, inspect_script
+from runbook.services.registry.container import ContainerReport
 
 NODE = site().hosts[0]
 
 
-def read(output: str, name: str = "registry") -> ContainerReport:
-    return ContainerReport.read(NODE, name, Output(output, "", 0))
+def read(host: ModelHost) -> ContainerReport:
+    return ContainerReport.read(NODE, "registry", host.facts())
 
 
-def report(port: int = 8600, output: str = "", **state: Any) -> ContainerReport:
+def report(port: int = 8600, **state: Any) -> ContainerReport:
     """A report on a registry that is published at a port."""
-    return read(f"{output}container={json.dumps(inspected('registry', port, 5000, {}, **state))}\nlog=panic: broken\n")
+    return read(with_containers(inspected("registry", port, 5000, {}, **state), log=["panic: broken"]))
 
 
 def fault(container: ContainerReport) -> Finding:
@@ -35,39 +35,33 @@ def fault(container: ContainerReport) -> Finding:
 
 
 def test_the_output_of_docker_is_read() -> None:
-    container = json.dumps(inspected("registry", 8600, 5000, {"A": "b=c"}))
-    result = read(f"container={container}\nlog=first\nlog=second = 2\n")
+    container = inspected("registry", 8600, 5000, {"A": "b=c"})
+    result = read(with_containers(container, log=["first", "second = 2"]))
     assert (result.running, result.status, result.published(5000)) == (True, "running", (8600,))
     assert (result.environment, result.log) == ({"A": "b=c"}, ("first", "second = 2"))
 
 
 @pytest.mark.parametrize(
-    ("output", "problem", "hint"),
+    ("host", "problem", "hint"),
     [
-        (Output("silent=it is not installed\n", "", 0), "Docker does not answer: it is not installed", "run chapter 5"),
-        (Output("container=\n", "", 0), "there is no container registry", None),
-        (Output('container={"Name": "/registry-web"}\n', "", 0), "there is no container registry", None),
-        (Output(error=HostUnreachable("no route", "check")), "no route", "check"),
+        (without_docker(), "Docker does not answer: it is not installed", "run chapter 5"),
+        (with_containers(), "there is no container registry", None),
+        (with_containers({"Id": "registry0", "Name": "/registry-web"}), "there is no container registry", None),
+        (without_docker(Unknown("no route", HostUnreachable("no route", "check"))), "no route", "check"),
     ],
 )
-def test_a_missing_report_has_a_reason(output: Output, problem: str, hint: str | None) -> None:
-    result = ContainerReport.read(NODE, "registry", output)
+def test_a_missing_report_has_a_reason(host: ModelHost, problem: str, hint: str | None) -> None:
+    result = read(host)
     assert (result.problem, result.hint, result.running) == (problem, hint, False)
 
 
-@pytest.mark.parametrize("shell", ["dash", "bash"])
-def test_the_script_runs_without_docker(shell: str, tmp_path: Path) -> None:
-    for tool in ("tail", "timeout"):
-        (tmp_path / tool).symlink_to(str(shutil.which(tool)))
-    done = subprocess.run(
-        [str(shutil.which(shell)), "-s"],
-        input=inspect_script("it's", 5),
-        text=True,
-        capture_output=True,
-        env={"PATH": str(tmp_path)},
-        check=True,
-    )
-    assert (done.stdout, done.stderr) == ("silent=it is not installed\n", "")
+def test_an_unknown_log_and_unknown_listeners_leave_the_rest_of_a_report() -> None:
+    host = with_containers(inspected("registry", 8600, 5000, {}, Running=False))
+    host.given |= {ContainerLog: Unknown("no reading"), ListeningSockets: Unknown("not found")}
+    finding = fault(read(host))
+    assert finding.cause == "registry: container not running"
+    assert "the log is unknown: no reading" in finding.evidence
+    assert "unknown whether a process holds port 8600: could not ask ss: not found" in finding.evidence
 
 
 def test_a_running_container_at_its_port_has_no_fault() -> None:
@@ -98,25 +92,25 @@ def test_another_port_is_reported() -> None:
         ("registry:2.3.0", "mesos-4c-S1.f", "restart its app in `runbook board`"),
     ],
 )
-@pytest.mark.parametrize("own", ['{"Name": "/registry", "State": {"Status": "created"}}', ""])
-def test_a_container_that_uses_the_port_is_reported(own: str, image: str, name: str, hint: str) -> None:
-    listener = "listen=8600 5 docker-proxy\n"
-    finding = fault(read(f"{listener}published=1 /{name} {image} 8600/5000/tcp \ncontainer={own}\n"))
+@pytest.mark.parametrize("own", [[{"Name": "/registry", "State": {"Status": "created"}}], []])
+def test_a_container_that_uses_the_port_is_reported(own: list[Any], image: str, name: str, hint: str) -> None:
+    other = inspected(name, 8600, 5000, {}) | {"Config": {"Image": image}}
+    finding = fault(read(listening(with_containers(other, *own), 8600, 5, "docker-proxy")))
     assert finding.cause == "registry: port used by another container"
     assert hint in finding.hint
 
 
 def test_a_process_that_uses_the_port_is_reported() -> None:
-    finding = fault(read("listen=8600 812 /usr/bin/nginx\ncontainer=\n"))
+    finding = fault(read(listening(with_containers(), 8600, 812, "/usr/bin/nginx")))
     assert finding.cause == "registry: port used by another process"
     assert finding.evidence == "port 8600: pid 812 (/usr/bin/nginx)"
 
 
 def test_a_missing_container_is_reported() -> None:
-    finding = fault(read("container=\n"))
+    finding = fault(read(with_containers()))
     assert (finding.cause, finding.hint) == ("registry: container missing", "run section 7.3")
 
 
 def test_a_silent_docker_is_reported() -> None:
-    finding = fault(read("silent=no daemon\n"))
+    finding = fault(read(without_docker(Unknown("no daemon"))))
     assert (finding.cause, finding.hint) == ("registry: container could not be inspected", "run chapter 5")

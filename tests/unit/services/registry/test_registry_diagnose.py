@@ -8,10 +8,10 @@ from __future__ import annotations
 import json
 
 import pytest
+from container_hosts import with_containers
 from registry_site import ADDRESS, EDITED, PACKAGED, inspected, site
 from registry_trust import read_trust
 
-from runbook.remote.hosts import Output
 from runbook.services.registry import diagnose, proxy
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry.trust import KEY, Trust
@@ -123,8 +123,8 @@ DELETES = {"REGISTRY_STORAGE_DELETE_ENABLED": "true"}
 
 def causes(environment: dict[str, str], registry: str = "", log: str = "", port: int = 8600) -> list[str]:
     described = site(registry)
-    container = json.dumps(inspected("registry", port, 5000, environment))
-    report = ContainerReport.read(described.hosts[0], "registry", Output(f"container={container}\nlog={log}\n", "", 0))
+    container = inspected("registry", port, 5000, environment)
+    report = ContainerReport.read(described.hosts[0], "registry", with_containers(container, log=[log]).facts())
     return [finding.cause for finding in diagnose.container_findings(described, report)]
 
 
@@ -177,8 +177,8 @@ def test_no_proxy_is_read_as_docker_does(no_proxy: str, address: str, networks: 
     ],
 )
 def test_the_log_of_the_registry_has_the_cause(running: bool, line: str, cause: str) -> None:
-    container = json.dumps(inspected("registry", 8600, 5000, DELETES, Running=running))
-    report = ContainerReport.read(site().hosts[0], "registry", Output(f"container={container}\nlog={line}\n", "", 0))
+    container = inspected("registry", 8600, 5000, DELETES, Running=running)
+    report = ContainerReport.read(site().hosts[0], "registry", with_containers(container, log=[line]).facts())
     (finding,) = diagnose.container_findings(site(), report)
     assert cause in finding.cause
     assert line in finding.evidence

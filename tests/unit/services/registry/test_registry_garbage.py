@@ -6,17 +6,19 @@ are those of `registry/storage/garbagecollect.go` at these versions.
 
 from __future__ import annotations
 
-import json
 import signal
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+from container_hosts import with_containers
 from fake_registry import FakeRegistry
-from registry_site import configuration, site
+from registry_site import site
 
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.container_files import RegistryFiles
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Output
@@ -35,6 +37,7 @@ from runbook.services.registry.garbage import (
 )
 from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST, Descriptor, Manifest
 from runbook.services.registry.tables import TaggedImage
+from runbook.site import HostParameters
 from runbook.steps import api
 
 A, B, C = (f"sha256:{letter * 64}" for letter in "abc")
@@ -226,12 +229,20 @@ class FakeHosts:
     def having(self, role: str) -> FakeHosts:
         return self
 
+    def __iter__(self) -> Iterator[HostParameters]:
+        return iter(self.site.having("registry"))
+
+    def reading(self, name: str) -> HostFacts:
+        images = {"sha256:1": {"Cmd": ["/etc/docker/registry/config.yml"]}}
+        host = with_containers(self.container, images=images, tagged="sha256:1")
+        host.given[RegistryFiles] = frozenset({"./blobs/sha256/aa/aa/data 1"})
+        return host.mkdir("/srv/registry").mkdir("/srv/registry/docker/registry/v2").facts()
+
+    def examine(self, read: Callable[[HostFacts], object]) -> dict[str, object]:
+        return {"node1": read(self.reading("node1"))}
+
     def run(self, script: str, deadline: float = 0) -> dict[str, Output]:
-        if "garbage-collect" in script:
-            return {"node1": dry_run(OLD)}
-        image = {"Cmd": ["/etc/docker/registry/config.yml"]}
-        state = f"image=sha256:1 {json.dumps(image)}\ncontainer={json.dumps(self.container)}\n"
-        return {"node1": Output(state + configuration("c0ffee"), "", 0)}
+        return {"node1": dry_run(OLD)}
 
     def apply(self, steps: list[Any], name: str = "", deadline: float = 0) -> None:
         self.applied.append(steps[0].label)

@@ -2,27 +2,33 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import MagicMock
 
 import pytest
+from container_hosts import with_containers, without_docker
 from docker_payloads import answer
-from local_host import PRESENT, encoded
+from local_host import PRESENT, LocalHost
+from model_host import ModelHost, on_models
 from registry_site import site
 
 from runbook.errors import HostUnreachable, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.container_files import RegistryFiles
+from runbook.facts.files import PathStatus
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.survey import HostSurvey
-from runbook.remote.hosts import Output
+from runbook.remote.engine.step import ProbedState
+from runbook.remote.hosts import Hosts
 from runbook.services.registry import garbage, steps
-from runbook.services.registry.location import CONFIG, LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
+from runbook.services.registry.location import CONFIG, LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, config_path
+from runbook.steps.container_host import starting_units
 
 OFFICIAL = f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {STORAGE}\nhttp:\n  addr: :5000\n"
-IMAGE = json.dumps({"Cmd": [CONFIG], "Volumes": {STORAGE: {}}})
+IMAGES = {image: {"Cmd": [CONFIG], "Volumes": {STORAGE: {}}} for image in ("sha256:1", "sha256:2")}
+UNITS = "/etc/systemd/system/multi-user.target.wants"
 USUAL = f"/opt/registry:{STORAGE}"
 ANONYMOUS = {"Name": "9f", "Source": "/volumes/9f/_data", "Destination": STORAGE}
 STEP = steps.container(site(", delete_enabled: false"))
@@ -42,11 +48,25 @@ def container(binds: str, environment: str = "", **options: Any) -> dict[str, An
     }
 
 
-def state(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha256:1") -> str:
-    return (
-        f"image={image} {IMAGE}\nown=sha256:1 {IMAGE}\ncontainer={json.dumps(inspected)}\n"
-        f"registry_config=1 {encoded(config)} {CONFIG}\n"
-    )
+def model(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha256:1", edited: str = "") -> ModelHost:
+    return with_containers(inspected, images=IMAGES, tagged=image, config=config, edited=[edited])
+
+
+def state(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha256:1", edited: str = "") -> ProbedState:
+    return model(inspected, config, image, edited).state()
+
+
+@pytest.mark.parametrize(
+    ("environment", "arguments", "path"),
+    [
+        ("", [], CONFIG),
+        ("REGISTRY_CONFIGURATION_PATH=/a", [], "/a"),
+        ("REGISTRY_CONFIGURATION_PATH=/a", ["serve", "/b"], "/b"),
+        ("OTHER=/a.yml", ["-c", "exec registry /c.yaml"], "/c.yaml"),
+    ],
+)
+def test_an_argument_or_a_variable_names_the_configuration(environment: str, arguments: list[str], path: str) -> None:
+    assert config_path(container(USUAL, environment) | {"Args": arguments}) == path
 
 
 @pytest.mark.parametrize(
@@ -75,17 +95,16 @@ def test_adopt_reads_the_directory(binds: str, environment: str, config: str, di
         assert adopted.plan(output) is None
 
 
-@pytest.mark.parametrize("output", [Output(error=HostUnreachable("no route")), Output("silent=hangs\n", status=0)])
-def test_a_silent_host_has_no_directory(output: Output) -> None:
-    hosts = MagicMock(site=site())
-    hosts.having().run.return_value = {"node1": output}
+@pytest.mark.parametrize("answer", [Unknown("no route", HostUnreachable("no route")), Unknown("hangs")], ids=str)
+def test_a_silent_host_has_no_directory(answer: Unknown, monkeypatch: pytest.MonkeyPatch) -> None:
+    on_models(monkeypatch, lambda name: without_docker(answer))
     with pytest.raises(StepFailed, match="could not determine where"):
-        RegistrySettings.ask(hosts).require_directory()
+        RegistrySettings.ask(Hosts.of(site())).require_directory()
 
 
-def test_a_move_learns_of_allowed_settings_too() -> None:
-    hosts = MagicMock(site=site(", delete_enabled: false, allowed_settings: [REGISTRY_AUTH]"))
-    hosts.run.return_value = {"node1": Output(state(container(USUAL, "REGISTRY_AUTH=token")), status=0)}
+def test_a_move_learns_of_allowed_settings_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = Hosts.of(site(", delete_enabled: false, allowed_settings: [REGISTRY_AUTH]"), "registry")
+    on_models(monkeypatch, lambda name: model(container(USUAL, "REGISTRY_AUTH=token")))
     assert garbage.require_desired_container(hosts) == ["env REGISTRY_AUTH"]
 
 
@@ -114,10 +133,13 @@ def test_foreign_settings_are_reported_and_survive_a_replacement() -> None:
         (state(container(USUAL), ""), "could not determine where"),
         (state(container(USUAL, f"{ROOT_VARIABLE}=/data")), "in its own /data"),
         (state(container("")), "has no complete copy"),
-        (state(container(USUAL)) + "starter=/etc/hub.service\n", "hub.service starts it"),
-        (state(container(USUAL)) + f"edited={CONFIG}\n", "was edited inside"),
+        (
+            model(container(USUAL)).write(f"{UNITS}/hub.service", "ExecStart=docker start registry").state(),
+            "hub.service starts it",
+        ),
+        (state(container(USUAL), edited=CONFIG), "was edited inside"),
         (state(container(USUAL), OFFICIAL + "auth: {token: {}}", "sha256:2"), "sets auth"),
-        (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users")) + "edited=/users\n", "exists only inside"),
+        (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users"), edited="/users"), "exists only inside"),
         (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users"), image="sha256:2"), "auth.htpasswd.path"),
     ],
     ids=lambda text: text[-20:],
@@ -127,24 +149,20 @@ def test_a_replacement_that_would_lose_something_is_refused(output: str, message
         READ_ONLY.plan(output)
 
 
-@pytest.mark.parametrize("shell", PRESENT)
 @pytest.mark.parametrize(
     ("command", "starts"),
     [
         ("/bin/docker start -a registry", True),
         ("/bin/docker run --rm \\\n\t--name='registry' \\\n  registry:2", True),
         ("/bin/docker run --rm --name %p registry:2", True),
-        ("/bin/bash HERE/start.sh", True),
+        ("/bin/bash /opt/start.sh", True),
         ("/bin/docker run --name registry-web web\n# docker start registry", False),
     ],
 )
-def test_the_unit_that_starts_the_container_is_found(tmp_path: Path, shell: str, command: str, starts: bool) -> None:
-    (tmp_path / "start.sh").write_text("#!/bin/sh\ndocker run \\\n --name registry registry:2\n")
-    (tmp_path / "a.wants").mkdir()
-    unit = f"After=docker.service\nExecStart={command.replace('HERE', str(tmp_path))}\n"
-    (tmp_path / "a.wants/registry.service").write_text(unit)
-    output = answer(tmp_path, shell, STEP.probe().replace("/etc/systemd/system", str(tmp_path)), docker=":")
-    assert (output.status, "starter=" in output.stdout) == (0, starts)
+def test_the_unit_that_starts_the_container_is_found(command: str, starts: bool) -> None:
+    host = ModelHost().write("/opt/start.sh", "#!/bin/sh\ndocker run \\\n --name registry registry:2\n")
+    host.write(f"{UNITS}/registry.service", f"After=docker.service\nExecStart={command}\n")
+    assert bool(starting_units(host.facts(), "registry")) is starts
 
 
 @pytest.mark.parametrize("shell", PRESENT)
@@ -155,10 +173,10 @@ def test_another_directory_needs_a_complete_copy(tmp_path: Path, shell: str) -> 
         (old / name).write_text("sha256:aa")
     step = replace(STEP, volumes={str(new): STORAGE}, ports={})
 
-    def probed() -> str:
-        docker = f"case $* in (*.Mounts*) echo {old};; (version) ;; (*) exit 1;; esac"
-        output = answer(tmp_path, shell, step.probe(), docker=docker).stdout
-        return output + state(container(f"{old}:{STORAGE}"))
+    def probed() -> ProbedState:
+        host, local = model(container(f"{old}:{STORAGE}")), LocalHost(shell, tmp_path / "state").facts()
+        host.given |= dict.fromkeys((PathStatus, RegistryFiles), local.value)
+        return host.state()
 
     (new / LAYOUT / "repositories").mkdir(parents=True)
     with pytest.raises(StepFailed, match="no complete copy"):

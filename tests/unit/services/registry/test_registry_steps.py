@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
@@ -10,12 +9,14 @@ from pathlib import Path
 import bcrypt
 import pytest
 from certificates import NOW, Authority, write
+from container_hosts import with_containers, without_docker
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
-from local_host import PRESENT, LocalHost, encoded
-from registry_site import TLS, configuration, site
+from model_host import CLOCK, ModelHost
+from registry_site import TLS, site
 
 from runbook.errors import ParameterError, StepFailed
-from runbook.hashing import sha256
+from runbook.facts import Unknown
+from runbook.remote.engine.step import ProbedState
 from runbook.secrets import Secret
 from runbook.services.registry import steps
 from runbook.services.registry.certificate import Certificate
@@ -36,7 +37,7 @@ def password(monkeypatch: pytest.MonkeyPatch) -> str:
 # the container
 
 
-def inspected(**environment: str) -> str:
+def inspected(**environment: str) -> ProbedState:
     """The state of the registry's container as 7.3 runs it, with more variables."""
     variables = {"PATH": "/bin", "REGISTRY_STORAGE_DELETE_ENABLED": "true", **environment}
     container = {
@@ -57,7 +58,7 @@ def inspected(**environment: str) -> str:
         "Mounts": [],
     }
     image = {"Cmd": ["/etc/docker/registry/config.yml"], "Env": ["PATH=/bin"]}
-    return f"image={IMAGE} {json.dumps(image)}\ncontainer={json.dumps(container)}\n{configuration('f' * 64)}"
+    return with_containers(container, images={IMAGE: image}, tagged=IMAGE).state()
 
 
 def test_the_container_of_the_document_is_kept() -> None:
@@ -134,9 +135,8 @@ def test_credentials_that_htpasswd_cannot_store_are_refused(
 # htpasswd
 
 
-def state(content: bytes, mode: str = "600") -> str:
-    text = encoded(content.decode())
-    return f"kind=file\nmode={mode}\nsize={len(content)}\nsha256={sha256(content)}\ncontent={text}\n"
+def state(content: bytes, mode: str = "600", owner: str = "root") -> ProbedState:
+    return ModelHost().write(STEP.path, content, mode=int(mode, 8), owner=owner).state()
 
 
 def hashed(password: str) -> bytes:
@@ -180,43 +180,43 @@ def test_a_readable_htpasswd_gets_mode_600() -> None:
 
 # restarts
 
+KEY = "/etc/registry/key.pem"
+RESTART = RestartIfFilesNewer("registry", (KEY,))
+
+
+def started_at(moment: str, modified: float = 1500.0) -> ModelHost:
+    """Return a host whose container started at this time of 1970-01-01 in UTC; without a time, it has none."""
+    container = {"Name": "/registry", "State": {"StartedAt": f"1970-01-01T{moment}Z"}}
+    host = with_containers(container) if moment else with_containers()
+    return host.write(KEY, "key", modified)
+
 
 @pytest.mark.parametrize(
     ("started", "pending", "restarts"),
-    [("2000.5", (), False), ("1000.5", (), True), ("", (), False), ("2000.5", ("/etc/registry/key.pem",), True)],
+    [("00:33:20.5", (), False), ("00:16:40.5", (), True), ("", (), False), ("00:33:20.5", (KEY,), True)],
 )
 def test_a_container_older_than_its_files_is_restarted(started: str, pending: tuple[str, ...], restarts: bool) -> None:
-    step = RestartIfFilesNewer("registry", ("/etc/registry/key.pem",))
-    change = step.plan(
-        f"started={started}\nnow=3000\nuptime=9\nwatched=1500.0 /etc/registry/key.pem\n", frozenset(pending)
-    )
+    change = started_at(started).plan(RESTART, *pending)
     assert bool(change) is restarts
     assert change is None or change.gate == "recreate-container"
 
 
 def test_a_file_from_the_future_causes_no_endless_restarts() -> None:
     with pytest.raises(StepFailed, match=r"key\.pem is dated 60 s in the future: cannot tell if registry has loaded"):
-        RestartIfFilesNewer("registry", ("/etc/registry/key.pem",)).plan(
-            "started=2000.5\nnow=3000\nuptime=9\nwatched=3060.0 /etc/registry/key.pem\n"
-        )
+        started_at("00:33:20.5", CLOCK.now + 60).plan(RESTART)
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_the_probe_reads_the_start_time_of_the_container(
-    shell: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
-    docker = tmp_path / "docker"
-    docker.write_text("#!/bin/sh\necho 2026-11-25T00:00:00.250000000Z\n")
-    docker.chmod(0o755)
-    file = tmp_path / "key.pem"
-    file.write_text("key")
-    host = LocalHost(
-        shell, tmp_path / "state", environment={"PATH": f"{tmp_path}:/usr/bin:/bin", "TZ": "Asia/Shanghai"}
-    )
-    printed = host.probe(RestartIfFilesNewer("registry", (str(file),)))
-    assert "started=1795564800.250000000\n" in printed
-    assert f" {file}" in printed
+def test_the_start_time_counts_in_fractions_of_a_second() -> None:
+    assert started_at("00:25:00.250000000", 1500.2).plan(RESTART) is None
+    assert started_at("00:25:00.250000000", 1500.3).plan(RESTART) is not None
+
+
+def test_a_stopped_docker_leaves_the_restart_open() -> None:
+    assert without_docker().plan(RESTART) is None
+    change = without_docker(Unknown("it is stopped")).plan(RESTART)
+    assert change is not None
+    assert change.uncertain
+    assert "docker restart" not in RESTART.script(change)
 
 
 # certificates
@@ -312,6 +312,6 @@ def test_names_are_compared_as_tls_does(tmp_path: Path, name: str, host: str, ma
 
 
 def test_htpasswd_of_another_user_goes_to_root() -> None:
-    change = STEP.plan(state(b"operator:" + hashed(STEP.password.reveal()) + b"\n") + "owner=nobody\n")
+    change = STEP.plan(state(b"operator:" + hashed(STEP.password.reveal()) + b"\n", owner="nobody"))
     assert change is not None
     assert "nobody" in change.diff
