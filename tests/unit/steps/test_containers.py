@@ -13,15 +13,16 @@ from typing import Any
 import pytest
 from container_hosts import Inspected, listening, with_containers, without_docker
 from docker_payloads import CONTAINERS, IMAGE, IMAGES, TAG, archive
-from local_host import PRESENT, SHELLS, LocalHost
+from local_host import PRESENT, LocalHost
 from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.docker import DockerInfo, DockerReport
+from runbook.facts.files import FileDigest
+from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.remote.engine.step import Change, ProbedState
-from runbook.remote.ssh.shell import Piece
 from runbook.remote.ssh.state_directory import artifact_path
 from runbook.secrets import Secret
 from runbook.steps import containers, services
@@ -65,6 +66,14 @@ def changed(step: Container | Image, text: str) -> Change:
 # images
 
 
+def holding(image_id: str = "", *digests: str, staged: str | None = None) -> ProbedState:
+    """Return the state of a host on which every tag names this image. `staged`: the digest of the uploaded archive."""
+    host = with_containers()
+    host.given[InspectedImage] = ImageDetails({"Id": image_id, "RepoDigests": digests}) if image_id else None
+    host.given[FileDigest] = staged
+    return host.state()
+
+
 @pytest.fixture
 def tiny(tmp_path: Path) -> tuple[Image, str]:
     """An image step with its archive, and the archive's image id."""
@@ -75,45 +84,45 @@ def tiny(tmp_path: Path) -> tuple[Image, str]:
 
 def test_an_absent_image_is_uploaded_and_loaded(tiny: tuple[Image, str]) -> None:
     step, image_id = tiny
-    change = changed(step, "image=\nstaged=no\n")
+    change = changed(step, holding())
     assert change.summary == "upload and load tiny.tar"
     assert change.diff == f"-{TAG}: no such image\n+{TAG}: {image_id}\n"
     assert [upload.local for upload in change.uploads] == [step.file]
-    assert changed(step, "image=\nstaged=yes\n").uploads == ()
+    assert changed(step, holding(staged=step.sha256)).uploads == ()
 
 
 def test_an_image_with_the_archives_id_is_not_loaded_again(tiny: tuple[Image, str]) -> None:
     step, image_id = tiny
-    assert step.plan(f"image={image_id} []\nstaged=no\n") is None
-    stale = changed(step, f"image={IMAGE} []\nstaged=no\n")
+    assert step.plan(holding(image_id)) is None
+    stale = changed(step, holding(IMAGE))
     assert stale.summary == "upload and load tiny.tar, in place of another image of this tag"
     assert stale.diff == f"-{TAG}: {IMAGE}\n+{TAG}: {image_id}\n"
     # pulled or pushed: the manifest's digest differs from the id
-    assert step.plan(f'image={IMAGE} ["{TAG.split(":")[0]}@{image_id}"]\nstaged=no\n') is not None
+    assert step.plan(holding(IMAGE, f"{repository(TAG)}@{image_id}")) is not None
 
 
 def test_only_tags_are_compared_in_containerds_store(tiny: tuple[Image, str]) -> None:
     """There an id is the manifest's digest: moby/moby#45122 shows an image of both forms."""
     step, _ = tiny
     digest = "sha256:69665d02cb32192e52e07644d76bc6f25abeb5410edc1c7a81a10ba3f0efb90a"
-    assert step.plan(f'image={digest} ["alpine@{digest}","myimage@{digest}"]\nstaged=no\n') is None
+    assert step.plan(holding(digest, f"alpine@{digest}", f"myimage@{digest}")) is None
 
 
 def test_an_archive_without_the_tag_is_refused_before_its_upload(tmp_path: Path) -> None:
     digest, _ = archive(tmp_path / "registry.tar", "registry:latest")
     step = Image("registry:2.3.0", tmp_path / "registry.tar", digest)
     with pytest.raises(StepFailed, match=r"registry\.tar does not contain registry:2\.3\.0; it has registry:latest"):
-        step.plan("image=\nstaged=no\n")
+        step.plan(holding())
 
 
 def test_tags_are_compared_as_docker_shortens_them(tmp_path: Path) -> None:
     digest, image_id = archive(tmp_path / "r.tar", "docker.io/library/registry:2.3.0")
-    assert Image("registry:2.3.0", tmp_path / "r.tar", digest).plan(f"image={image_id} []\nstaged=no\n") is None
+    assert Image("registry:2.3.0", tmp_path / "r.tar", digest).plan(holding(image_id)) is None
 
 
 def test_other_images_in_an_archive_are_named(tmp_path: Path) -> None:
     digest, _ = archive(tmp_path / "r.tar", "registry:2.3.0", "shop:7", "docker.io/library/busybox:1")
-    change = changed(Image("registry:2.3.0", tmp_path / "r.tar", digest), "image=\nstaged=no\n")
+    change = changed(Image("registry:2.3.0", tmp_path / "r.tar", digest), holding())
     assert change.summary == "upload and load r.tar; it also contains busybox:1, shop:7"
 
 
@@ -713,11 +722,11 @@ def test_a_loaded_archive_is_removed_if_it_contains_the_image(
 ) -> None:
     step, _ = tiny
     remote = Path(artifact_path(step.sha256, step.file.name))
-    change = changed(step, "image=\nstaged=yes\n")
+    change = changed(step, holding(staged=step.sha256))
     for there in (True, False):
         remote.parent.mkdir(parents=True, exist_ok=True)
         remote.write_bytes(step.file.read_bytes())
-        assert "staged=yes" in host.probe(step)
+        assert host.facts().value(FileDigest(str(remote))) == step.sha256
         if not there:
             (tmp_path / "log.image").unlink()
         frame = host.make(step, change)
@@ -726,13 +735,9 @@ def test_a_loaded_archive_is_removed_if_it_contains_the_image(
     assert f"contains no image {TAG}" in frame.err
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_a_probe_names_why_docker_does_not_answer(host: LocalHost, shell: str, tmp_path: Path) -> None:
+def test_a_plan_names_why_docker_does_not_answer(host: LocalHost, tmp_path: Path, tiny: tuple[Image, str]) -> None:
     docker = tmp_path / "bin" / "docker"
     docker.write_text("#!/bin/sh\necho 'Client: 1.11.1'\necho 'Cannot connect to the Docker daemon.' >&2\nexit 1\n")
-    for step in (registry(), Image(TAG, tmp_path / "x.tar", "0" * 64)):
-        assert host.probe(step) == "silent=Cannot connect to the Docker daemon.\n"
-        checked = subprocess.run([*SHELLS[shell], "-n"], input=step.probe(), text=True, check=False)
-        assert checked.returncode == 0
-    without = "command() { return 1; }\n"  # this machine may have a docker of its own
-    assert host.run(Piece("p", without + registry().probe(), short=True))["p"].out == "silent=it is not installed\n"
+    stopped = without_docker(host.facts()[DockerInfo()])
+    for step in (registry(), tiny[0]):
+        assert changed(step, stopped.state()).summary.endswith("answers (Cannot connect to the Docker daemon.)")
