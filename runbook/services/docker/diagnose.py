@@ -82,7 +82,8 @@ def findings(site: Site, host: HostFacts) -> Iterator[Finding]:
         try:
             return host.value(fact)
         except FactUnknown as error:
-            unknown.append(Finding(host.name, f"{subject} is unknown", error.message, error.hint, Severity.UNKNOWN))
+            hint = "repair that on the host, then run the diagnosis again"
+            unknown.append(Finding(host.name, f"{subject} is unknown", error.message, hint, Severity.UNKNOWN))
             return None
 
     yield from _daemon(host)

@@ -10,10 +10,11 @@ from collections.abc import Hashable, Iterator, Mapping
 import pandas as pd
 
 from runbook.errors import StepFailed
-from runbook.facts import FactAnswer, Found
+from runbook.facts import FactAnswer, Found, HostFacts, Unknown
 from runbook.facts.images import ListedImage, ListedImages
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.ssh.shell import facts
+from runbook.facts.packages import PackageFiles
+from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.hosts import Hosts
 from runbook.services.docker.client import (
     NOT_INSTALLED,
     EngineInfo,
@@ -46,22 +47,24 @@ def units_table(site: Site, hosts: Hosts) -> Table:
     """
     step = packaged_unit(site)
     hosts_of: dict[tuple[str, str], list[str]] = {}
-    for host, output in hosts.run(step.probe()).items():
-        hosts_of.setdefault(read_unit(step, output), []).append(host)
+    for host, answer in hosts.examine(lambda host: read_unit(step, host)).items():
+        cells = (_problem(str(answer)), "") if isinstance(answer, Unknown) else answer
+        hosts_of.setdefault(cells, []).append(host)
     rows = [(", ".join(names), state, text) for (state, text), names in hosts_of.items()]
     frame = pd.DataFrame(rows, columns=["host", "state", "unit"])
     return Table(frame, f"{UNIT}.service, with its drop-ins", states=("state",), literal=("unit",))
 
 
-def read_unit(step: PackagedUnit, output: Output) -> tuple[str, str]:
-    """Return how a host's unit differs from the packaged one, and its text."""
-    if not output.ok:
-        return _problem(output.failure()), ""
-    if "installed" not in facts(output.stdout):
+def read_unit(step: PackagedUnit, host: HostFacts) -> tuple[str, str]:
+    """Return how a host's unit differs from the packaged one, and its text. Raises FactUnknown."""
+    host.load(step.needed_facts)
+    packaged = host.value(PackageFiles(step.package))
+    if packaged is None:
         return NOT_INSTALLED, ""
-    differences = "; ".join(step.differences(output.stdout))
-    drop_ins = UnitFile.read(output.stdout, "dropin")
-    files = [*UnitFile.read(output.stdout, "fragment")[:1], *drop_ins]
+    differences = "; ".join(step.differences(host))
+    unit = host.value(Unit(step.unit)) or NO_UNIT
+    drop_ins = UnitFile.all_of(host, unit.drop_ins, packaged)
+    files = [*UnitFile.all_of(host, filter(None, [unit.fragment]), packaged), *drop_ins]
     text = "\n\n".join(f"# {file.path}\n{file.text.rstrip()}" for file in files)
     count = f", with {plural(len(drop_ins), 'drop-in')}" if drop_ins else ""
     return f"⚠ {differences}" if differences else f"✓ as shipped{count}", text

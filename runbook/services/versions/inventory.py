@@ -180,7 +180,3 @@ class Inventory:
         """Return the installed version of a component by host, for the hosts that need and have it."""
         hosts = ((host.name, versions.installed) for host, _, versions in self.of(component))
         return {name: installed[component] for name, installed in hosts if component in installed}
-
-
-STORAGE_DRIVER = ""
-"""Transitional: use `docker_package.storage_driver(host)`."""

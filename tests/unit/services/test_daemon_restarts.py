@@ -19,9 +19,11 @@ from runbook.facts import Unknown
 from runbook.facts.docker import SETTINGS, DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.facts.packages import ChangedFile, ChangedFiles, InstalledPackage
-from runbook.facts.processes import Processes
+from runbook.facts.processes import Process
+from runbook.facts.yum import Offer, OfferedPackage
 from runbook.remote.engine.step import Change
 from runbook.services.docker.restart import DockerRestart
+from runbook.services.docker.settings import DaemonSettings
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
@@ -65,7 +67,7 @@ def with_drop_in(host: ModelHost, options: str = "-H fd://") -> ModelHost:
         (docker("", "", HTTP_PROXY="http://proxy"), "lose HTTP_PROXY"),
         (docker("", "").unit("docker", fragment=PACKAGED), "docker.service did not start"),
         (wrapped(), "could not read the command line"),
-        (unknown(Processes), "could not determine"),
+        (unknown(Process), "could not determine"),
         (
             docker("-H fd://", "-H fd://").write(SETTINGS, HOSTS),
             "both its command and /etc/docker/daemon.json set --host",
@@ -95,6 +97,7 @@ def test_a_rewritten_drop_in_is_judged_by_the_command_that_it_will_repeat() -> N
 
 
 def engine(host: ModelHost, *, edited: bool = False) -> ModelHost:
+    host.given[OfferedPackage] = Offer("24.0.9-1")
     if edited:
         host.given[ChangedFiles] = (ChangedFile("S.5....T.", "", PACKAGED),)
     return add_container(host.install("docker-engine", "1.11.1-1"), "web", "nginx:1")
@@ -104,7 +107,7 @@ def plain(*, edited: bool = False) -> ModelHost:
     return engine(docker("-H fd://", "-H fd://"), edited=edited)
 
 
-@pytest.mark.parametrize("host", [unknown(Processes), wrapped()], ids=["silent", "wrapper"])
+@pytest.mark.parametrize("host", [unknown(Process), wrapped()], ids=["silent", "wrapper"])
 def test_an_upgrade_of_an_unread_docker_is_planned_but_not_applied(host: ModelHost) -> None:
     step = DockerPackage("docker-ce", "17.03.2-1")
     change = engine(host).plan(step)
@@ -128,7 +131,9 @@ def test_a_refusal_shows_no_secret(state: ModelHost) -> None:
 def dockerd(options: str = "", settings: str = "{}", live: str = "true", **reports: str) -> ModelHost:
     """A Docker whose process and unit have these options, and whose package is newer than the process."""
     reports = {name.replace("_", " ", 1): value for name, value in reports.items()}
-    host = running_docker(f"/usr/bin/dockerd {options}", reports={"Live Restore Enabled": live, **reports})
+    if live:
+        reports["Live Restore Enabled"] = live
+    host = running_docker(f"/usr/bin/dockerd {options}", reports=reports)
     for package in ("docker-ce", "docker-engine"):
         host.install(package, "20.10.24-3", int(STARTED + 50))
     return host.write(SETTINGS, settings)
@@ -166,7 +171,10 @@ def test_live_restore_spares_only_containers_that_both_daemons_keep(
         add_container(host, container.split()[0], "mysql:5.7")
     change = host.plan(step)
     assert change is not None
-    assert (change.actions, change.gates) == (("restart",), ("restart-docker",) if ended else ())
+    gates = ("restart-docker",) if ended else ()
+    if "live-restore" in DaemonSettings.of(host.facts()).waiting:
+        gates += ("activate-foreign-flags",)
+    assert (change.actions, change.gates) == (("restart",), gates)
     assert [container for container in containers if container in change.consequence] == ended
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from mesos_site import site
 from model_daemons import install_mesos, start
@@ -57,7 +59,7 @@ def test_the_directories_are_those_of_the_running_slave() -> None:
     host = install_mesos(described(running_docker()), "mesos-slave")
     start(host, "mesos-slave", ["--work_dir=/data/work"], {"MESOS_LOG_DIR": "/data/log"})
     assert not causes(host)
-    host.given[Disk("/data/work")] = disk(97)
+    host.given[Disk("/data/work")] = replace(disk(97), mount="/data")
     host.given[LogEnd("/data/log/mesos-slave.INFO", 1_000_000)] = LogLines(
         ("Bind for 0.0.0.0:1 failed: port is already allocated",)
     )

@@ -8,53 +8,59 @@ import pandas as pd
 import pytest
 from docker_payloads import TASK, archive, images_site, recorded, with_a_task
 from given_facts import on_hosts, printing
-from local_host import encoded
 from mesos_site import site as mesos_site
+from model_host import ModelHost, on_models
 from registry_site import PACKAGED, UNIT
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
 from runbook.facts.fact import Fetched
 from runbook.facts.images import ListedImages
-from runbook.remote.hosts import Hosts, Output
+from runbook.facts.packages import ChangedFile, ChangedFiles
+from runbook.remote.hosts import Hosts
 from runbook.services.docker import tables
 from runbook.services.docker.client import EngineInfo
 from runbook.services.docker.tables import image_rows, read_unit
 from runbook.steps.units import PackagedUnit
 
-UNREACHABLE = Output(error=HostUnreachable("node1 is down"))
+UNREACHABLE = Unknown("node1 is down", HostUnreachable("node1 is down"))
 
 
 # 5.2
 
-SHIPPED = f"installed=yes\npackaged=yes {encoded(UNIT)} {PACKAGED}\nfragment=yes {encoded(UNIT)} {PACKAGED}\n"
 PROXY = "[Service]\nEnvironment=HTTP_PROXY=http://me:heron@proxy:3128\n"
-DROP_IN = f"dropin=no {encoded(PROXY)} /etc/systemd/system/docker.service.d/proxy.conf\n"
+DROP_IN = "/etc/systemd/system/docker.service.d/proxy.conf"
+
+
+def shipped(*drop_ins: str, changed: tuple[ChangedFile, ...] = ()) -> ModelHost:
+    host = ModelHost(owners={PACKAGED: "docker-engine"}, given={ChangedFiles: changed})
+    host.install("docker-engine", "1.11.1-1").write(PACKAGED, UNIT).write(DROP_IN, PROXY)
+    return host.unit("docker", fragment=PACKAGED, drop_ins=drop_ins)
 
 
 @pytest.mark.parametrize(
-    ("output", "state"),
+    ("host", "state"),
     [
-        (Output(SHIPPED, "", 0), "✓ as shipped"),
-        (Output(SHIPPED + DROP_IN, "", 0), "✓ as shipped, with 1 drop-in"),
-        (Output(f"{SHIPPED}verify=S.5....T.    {PACKAGED}", "", 0), f"⚠ {PACKAGED} was changed after installation"),
-        (Output("LoadState=not-found\n", "", 0), "not installed"),
-        (UNREACHABLE, "✗ node1 is down"),
+        (shipped(), "✓ as shipped"),
+        (shipped(DROP_IN), "✓ as shipped, with 1 drop-in"),
+        (shipped(changed=(ChangedFile("S.5....T.", "", PACKAGED),)), f"⚠ {PACKAGED} was changed after installation"),
+        (ModelHost(), "not installed"),
     ],
 )
-def test_edited_unit_differs_from_one_with_drop_ins(output: Output, state: str) -> None:
+def test_edited_unit_differs_from_one_with_drop_ins(host: ModelHost, state: str) -> None:
     step = PackagedUnit("docker", "docker-engine", allowed=("proxy.conf",))
-    found, text = read_unit(step, output)
+    found, text = read_unit(step, host.facts())
     assert found.startswith(state)
-    assert (f"# {PACKAGED}\n{UNIT.rstrip()}" in text) == ("packaged" in output.stdout)
+    assert (f"# {PACKAGED}\n{UNIT.rstrip()}" in text) == bool(host.packages)
     assert ("HTTP_PROXY" in text) == ("drop-in" in state)
     assert "heron" not in text
 
 
 def test_hosts_with_the_same_unit_share_a_row(monkeypatch: pytest.MonkeyPatch) -> None:
-    output = Output(SHIPPED, "", 0)
-    monkeypatch.setattr(Hosts, "run", lambda self, script: {"node1": output, "node2": output, "node3": UNREACHABLE})
-    assert list(tables.units_table(mesos_site(), Hosts.of(mesos_site())).frame["host"]) == ["node1, node2", "node3"]
+    on_models(monkeypatch, lambda name: UNREACHABLE if name == "node3" else shipped())
+    frame = tables.units_table(mesos_site(), Hosts.of(mesos_site())).frame
+    assert list(frame["host"]) == ["node1, node2", "node3"]
+    assert (frame["state"][1], frame["unit"][1]) == ("✗ node1 is down", "")
 
 
 def test_engine_that_does_not_answer_has_a_row() -> None:
