@@ -126,12 +126,13 @@ class DataHost:
         inspected = [InspectedContainer(container.id) for container in listed.value]
         host.load([*inspected, InspectedImage(tag)])
         image = host.value(InspectedImage(tag))
+        environment = variables(image.config.get("Env") or ()) if image else {}
         return replace(
             data,
             docker=True,
             image=image is not None,
             containers=tuple(map(MySqlContainer.of, host.existing(inspected))),
-            image_release=image and data_version.of_environment(variables(image.config.get("Env") or ())),
+            image_release=data_version.of_environment(environment),
         )
 
     def of_app(self, site: Site) -> tuple[MySqlContainer, ...]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+from shlex import quote
 import struct
 import subprocess
 from collections.abc import Iterator
@@ -112,7 +113,7 @@ def test_restore_is_refused_while_a_container_has_the_directory(
     part: DataPart, backup: Backup, directory: Path, server: SshServer, mount: str
 ) -> None:
     inspected = json.dumps([{"Id": "1", "Mounts": [{"Source": f"{directory}/{mount}", "RW": True}]}])
-    server.program("docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo '{inspected}'; fi")
+    server.program("docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo {quote(inspected)}; fi")
     with pytest.raises(CheckFailed, match="a running container has"):
         restored(part, backup)
 
