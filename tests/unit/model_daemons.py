@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 
 from model_host import STARTED, ModelHost
 
+from runbook.facts.logs import LogLines, MatchingLines
 from runbook.services.common.daemon.start_script import Shell
 
 LATER = STARTED + 1
@@ -94,6 +95,8 @@ def start(
     program = _JAVA if unit == "marathon" else (f"/usr/sbin/{unit}",)
     details = {"cgroups": f"1:name=systemd:/system.slice/{unit}.service\n", "open_files": "8192"}
     host.run(PIDS[unit], *program, *words, environment=variables if environment is None else environment, **details)
+    if unit == "marathon":
+        host.given.setdefault(MatchingLines, LogLines(()))  # none of its libraries was replaced
     stopped = host.units.get(unit)
     files = {"fragment": stopped.fragment, "drop_ins": stopped.drop_ins} if stopped else {}
     return host.unit(unit, PIDS[unit], **files)

@@ -9,6 +9,8 @@ import pytest
 from docker_payloads import answer
 from local_host import PRESENT
 from mesos_site import site
+from model_daemons import install_mesos, start
+from model_host import ModelHost
 
 from runbook.findings import Severity
 from runbook.operations.adopt.apps import omitted_pods
@@ -32,8 +34,10 @@ def recorded(name: str) -> str:
 
 
 def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pytest.MonkeyPatch) -> None:
-    state = recorded("master-flags.txt")
-    monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, state)})
+    shipped = {"LOGS": "/var/log/mesos", "ULIMIT": "-n 16384"}  # /etc/default/mesos of the package of 1.11.0
+    host = install_mesos(ModelHost(), MASTER, {"quorum": "2"}, {"ZK": site().mesos_zk}, common=shipped)
+    state = start(host, MASTER).state()
+    monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, host.facts())})
     later = site(more="mesos: {version: 1.11.0-1.el7}")
     monkeypatch.setattr(MesosMasters, "members", Hosts(later, ()))
     fit = MesosMasters(later)._fitting()

@@ -20,6 +20,8 @@ from certificates import Authority
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 from local_host import LocalHost
 from loopback import Loopback, Request, answer
+from model_daemons import install_marathon, install_mesos, start, write_unit
+from model_host import ModelHost
 
 from runbook.errors import ParameterError, SecretError, ServiceError, StepFailed
 from runbook.findings import Severity
@@ -179,7 +181,7 @@ def test_a_digest_is_written_for_root_alone_and_never_shown(tmp_path: Path) -> N
     _, step = connection_file(site(mesos={"zk_digest": LOGIN}))
     assert PASSWORD not in repr(step)
     assert step.lines == ((".*", f"zk://ops:{PASSWORD}@127.0.0.1:2181/mesos"),)
-    change = url_file(str(tmp_path / "zk"), step.lines[0][1], "mesos.zk_digest").plan("kind=absent\n")
+    change = url_file(str(tmp_path / "zk"), step.lines[0][1], "mesos.zk_digest").plan(ModelHost().state())
     assert PASSWORD not in change.diff
     assert "chmod 0600" in step.script(change)
 
@@ -209,39 +211,46 @@ def test_daemons_that_report_their_digest_have_the_desired_url() -> None:
 
 
 @pytest.mark.parametrize(
-    "state",
+    "model",
     [
-        "given=http_credentials secret:00\n",
-        "assigned=/etc/sysconfig/marathon MESOSPHERE_HTTP_CREDENTIALS\n",
-        "script=argv[]=/usr/bin/marathon ;\nunit_Environment=A=1 MARATHON_HTTP_CREDENTIALS=x\n",
+        install_marathon(ModelHost(), {"http_credentials": "a:b"}),
+        install_marathon(ModelHost()).write("/etc/sysconfig/marathon", "MESOSPHERE_HTTP_CREDENTIALS=a:b\n"),
+        write_unit(
+            ModelHost(), "marathon", "ExecStart=/usr/bin/marathon", "Environment=A=1 MARATHON_HTTP_CREDENTIALS=x"
+        ),
     ],
 )
-def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(state: str) -> None:
+def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(model: ModelHost) -> None:
     step = marathon_steps.drift(site(marathon={"credentials": LOGIN}))[0]
-    assert step.plan(f"launch=read\nsourced=yes\n{state}") is None
+    assert model.plan(step) is None
     with pytest.raises(StepFailed, match="would let anyone in"):
-        step.plan("launch=read\ngiven=hostname node1\n")
+        install_marathon(ModelHost(), {"hostname": "node1"}).plan(step)
     assert not any(isinstance(step, AsksForCredentials) for step in marathon_steps.drift(site()))
 
 
+def master(flags: dict[str, str], *unit: str, **variables: str) -> ModelHost:
+    model = install_mesos(ModelHost(), "mesos-master", flags, variables)
+    return write_unit(model, "mesos-master", *unit) if unit else model
+
+
 @pytest.mark.parametrize(
-    ("state", "protected"),
+    ("model", "protected"),
     [
-        ("given=authenticate_http true\n", True),
-        ("given=?authenticate_http \n", True),
-        ("given=authenticate_http false\n", False),
-        ("assigned=/etc/m MESOS_AUTHENTICATE_HTTP\nvariable=/etc/m MESOS_AUTHENTICATE_HTTP false\n", False),
-        ("script=mesos-init-wrapper master\nruns=--authenticate_http\n", False),  # its file was removed
-        ("script=argv[]=/usr/sbin/mesos-master --authenticate_http ;\n", True),
-        ("script=argv[]=/usr/sbin/mesos-master ;\ngiven=authenticate_http true\n", False),  # nothing reads the file
-        ("script=argv[]=/usr/bin/mesos-init-wrapper ;\nunit_Environment=MESOS_AUTHENTICATE_HTTP=true\n", True),
-        ("runs=--port=1\nenviron=MESOS_AUTHENTICATE_HTTP true\n", False),
+        (master({"authenticate_http": "true"}), True),
+        (master({"?authenticate_http": ""}), True),
+        (master({"authenticate_http": "false"}), False),
+        (master({}, MESOS_AUTHENTICATE_HTTP="false"), False),
+        (start(master({}), "mesos-master", ["--authenticate_http"]), False),  # its file was removed
+        (master({}, "ExecStart=/usr/sbin/mesos-master --authenticate_http"), True),
+        (master({"authenticate_http": "true"}, "ExecStart=/usr/sbin/mesos-master"), False),  # nothing reads the file
+        (master({}, "ExecStart=/usr/bin/mesos-init-wrapper", "Environment=MESOS_AUTHENTICATE_HTTP=true"), True),
+        (start(master({}), "mesos-master", ["--port=1"], {"MESOS_AUTHENTICATE_HTTP": "true"}), False),
     ],
 )
-def test_a_master_must_be_protected_after_its_next_start(state: str, protected: bool) -> None:
+def test_a_master_must_be_protected_after_its_next_start(model: ModelHost, protected: bool) -> None:
     step = mesos_steps.drift(site(mesos={"credentials": LOGIN}), "mesos-master")[0]
     with nullcontext() if protected else pytest.raises(StepFailed, match="would let anyone in"):
-        assert step.plan(f"launch=read\nsourced=yes\n{state}") is None
+        assert model.plan(step) is None
 
 
 # adopt

@@ -3,6 +3,7 @@
 | the flag | its step |
 | --- | --- |
 | has the desired value from another place, or in another spelling | is left out, so that nothing restarts |
+| is computed in a file of variables | is left out if the process has that value, or it is an address or a name |
 | differs, and the runbook's own place takes precedence | stays |
 | differs in any other place, or the start reads none of the runbook's files | is refused, with that place |
 | excludes a flag of the next start | is left out if the daemon finds the value by itself; otherwise it is refused |
@@ -205,6 +206,8 @@ def _is_needed(desired: DesiredFlag, flags: Flags) -> bool:
         return is_own and current.value != source.implied.get(name)
     if source.same(name, current.value, desired.value) and _digest(current.value) == _digest(desired.value):
         return is_own and _is_spelled_alike(desired, current, flags)
+    if writable and not is_own and _is_computed_alike(desired, flags):
+        return False
     loses_digest = _digest(current.value) and not _digest(desired.value)
     if is_own and not (loses_digest and ZK_FILE in desired.line):  # a step guards the credentials in its own file
         return True
@@ -213,6 +216,16 @@ def _is_needed(desired: DesiredFlag, flags: Flags) -> bool:
     if writable and not loses_digest and _overrides(desired, current, source):
         return True
     raise _refusal(desired, current, flags)
+
+
+def _is_computed_alike(desired: DesiredFlag, flags: Flags) -> bool:
+    """Return whether a variable like `IP=$(hostname -i)` gives the flag, and nothing speaks against its value."""
+    if not flags.is_computed(desired.name):
+        return False
+    running = flags.running_value(desired.name)
+    if running is None:
+        return desired.name in _DETECTED
+    return flags.source.same(desired.name, running, desired.value or "")
 
 
 def _comes_from_url_file(current: ConfiguredFlag, flags: Flags) -> bool:

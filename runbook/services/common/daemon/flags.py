@@ -17,21 +17,26 @@ Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; Marathon's bin/ma
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree, HostFile, IsShellScript, text_of
+from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.flag_source import ZK_FILE as ZK_FILE
+from runbook.services.common.daemon.flag_source import ConfiguredFlag as ConfiguredFlag
+from runbook.services.common.daemon.flag_source import FlagSource as FlagSource
+from runbook.services.common.daemon.flag_source import masked_word as masked_word
+from runbook.services.common.daemon.flag_source import normalized
 from runbook.services.common.daemon.hiding import hidden, shown
-from runbook.services.common.daemon.launch import Launch, LaunchQuery
+from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
-from runbook.services.common.daemon.unit_file import environment_file, split_words
+from runbook.services.common.daemon.unit_file import split_words
 from runbook.site import HostParameters
 from runbook.steps.units import ReportOnlyStep
 
@@ -41,12 +46,8 @@ ACTIVATE = "activate-foreign-flags"
 DROP = "drop-settings"
 """The gate before a restart after which a daemon lacks a setting that its process has."""
 
-ZK_FILE = "/etc/mesos/zk"
-
 _VITAL = ("work_dir", "quorum", "zk", "master")
 """The flags without which a daemon does not find its state or its cluster."""
-
-_ASSIGNED = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)=")
 
 _SETTINGS = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
 """Variables that configure these daemons without being flags."""
@@ -55,154 +56,6 @@ _SHELL_VARIABLES = frozenset(
     {"PATH", "HOME", "PWD", "OLDPWD", "SHLVL", "USER", "LOGNAME", "SHELL", "TERM", "LD_LIBRARY_PATH", "_"}
 )
 """Variables that a file may extend (`PATH=$PATH:…`). They are not compared: their earlier value is unknown."""
-
-
-@dataclass(frozen=True)
-class FlagSource:
-    """Where the start script of a daemon reads its flags.
-
-    `unit`: the systemd unit, and the name of the program. `directory`: each file in it becomes a flag (empty: none).
-    `lists`: directories in it whose files form one flag, `name:content;name:content`. `defaults`: files of variables in
-    the order in which the script reads them. `variables`: maps a flag to the variable from which the script sets it.
-    `prefix`: the prefix of variables that the program reads as flags. `script`: a regular expression that is found
-    in the path of the start script.
-
-    `own`: the flags that the runbook writes. `own_variables`: its variables, as `file:NAME`. `shipped`: variables of
-    the package with their values.
-    """
-
-    unit: str
-    directory: str
-    defaults: tuple[str, ...]
-    script: str
-    prefix: str
-    own: frozenset[str]
-    own_variables: frozenset[str]
-    lists: tuple[str, ...] = ()
-    variables: Mapping[str, str] = field(default_factory=dict)
-    shipped: Mapping[str, str] = field(default_factory=dict)
-    separate: bool = False
-    """Whether the script turns every variable with the prefix into a flag, with the value as a separate argument."""
-    ignored: str = ""
-    """Variables with this prefix have no effect."""
-    variables_only: bool = False
-    """Whether the program reads its flags from variables itself, so that its command line has none."""
-    names: str = ""
-    word: str = ".*"
-    programs: str = "-"
-    """With `names` and `word`: how to recognise the daemon (`LaunchQuery`)."""
-    options: str = ""
-    """A file whose words the start script adds to the command line."""
-    implied: Mapping[str, str] = field(default_factory=dict)
-    """The program's defaults for flags that the runbook writes."""
-    same: Callable[[str, str, str], bool] = field(default=lambda _, value, other: value == other, repr=False)
-    """Returns whether the program treats two values of the named flag as equal."""
-    znodes: Mapping[str, str] = field(default_factory=dict)
-    """The flags that name a znode, each with the parameter that has its path."""
-    exclusive: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """For a flag that the runbook writes, the flags beside which the program does not start."""
-    passed_as: str = ""
-    """The prefix of the variables in which the start script may pass flags on, instead of the command line."""
-    environment_files: tuple[str, ...] = ()
-    """Those of the `defaults` that only systemd reads, as an EnvironmentFile."""
-
-    @property
-    def query(self) -> LaunchQuery:
-        """The question of how the daemon is launched."""
-        files = (*self.defaults, *filter(None, [self.options]))
-        return LaunchQuery(self.unit, self.names, self.word, f".*({self.script})|{self.programs}", files)
-
-    def read_as_flag(self, variable: str) -> str | None:
-        """Return the flag that a variable with the prefix stands for, or None."""
-        is_flag = variable.startswith(self.prefix) and not self.ignores(variable)
-        return variable.removeprefix(self.prefix).lower() if is_flag else None
-
-    def reads(self, path: str) -> bool:
-        """Return whether the daemon reads flags or variables from a path: a file, or the directory of flags."""
-        return path in (self.directory, *self.defaults) or path.startswith(f"{self.directory or '?'}/")
-
-    def ignores(self, variable: str) -> bool:
-        """Return whether a variable has no effect."""
-        return bool(self.ignored) and variable.startswith(self.ignored)
-
-    def flag_of(self, variable: str) -> str | None:
-        """Return the flag that the start script sets from a variable, or None."""
-        if self.separate:
-            return self.read_as_flag(variable)
-        return next((flag for flag, name in self.variables.items() if name == variable), None)
-
-    @property
-    def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts with which `Flags.read` begins."""
-        directory = [FileTree(self.directory)] if self.directory else []
-        return (*self.query.needed_facts, *directory, FileText(ZK_FILE), *map(IsShellScript, self.scripts))
-
-    @property
-    def scripts(self) -> list[str]:
-        """The files of variables that a shell reads."""
-        return [path for path in self.defaults if path not in self.environment_files]
-
-    def files_on(self, host: HostFacts) -> list[HostFile]:
-        """Return the files that the start script turns into flags. Raises FactUnknown.
-
-        mesos-init-wrapper tests each entry with `-f`, which follows links. Marathon's script runs `find -type f`.
-        """
-        entries = host.value(FileTree(self.directory)) if self.directory else None
-        files = [file for file in entries or () if file.kind == "file" and not file.name.startswith(".")]
-        if not self.separate:
-            return [file for file in files if file.path == f"{self.directory}/{file.name}"]
-        links = tuple(f"{entry.path}/" for entry in entries or () if entry.is_link)
-        return [file for file in files if not f"{file.path}/".startswith(links)]
-
-    def variables_in(self, files: Mapping[str, str], absent: frozenset[str]) -> tuple[ConfiguredFlag, ...]:
-        """Return the variables that each of the `defaults` assigns, with their values after it was read.
-
-        No file is run, so a value that only a program can give is `UNKNOWN`.
-        """
-        shell, variables = Shell(files, absent), []
-        for path in filter(files.__contains__, self.defaults):
-            if path in self.environment_files:
-                assigned = environment_file(files[path])
-                shell.export(assigned, path)
-            else:
-                shell.source(path)
-                assigned = {name: shell.variables.get(name, "") for name in _ASSIGNED.findall(files[path])}
-            for name, value in sorted(assigned.items()):
-                variables.append(ConfiguredFlag(name, f"{name}={hidden(name, value)}", path))
-        return tuple(variables)
-
-
-@dataclass(frozen=True)
-class ConfiguredFlag:
-    """A configured flag or variable.
-
-    `word`: `--name=value` as on the command line, or `NAME=value`. `source`: where it is set, usually a file.
-    `variable`: the variable from which the start script sets the flag, if any.
-    """
-
-    name: str
-    word: str
-    source: str
-    variable: str = ""
-
-    @property
-    def value(self) -> str:
-        """The value; empty for a flag without one."""
-        return _normalized(self.word.partition("=")[2])
-
-    @property
-    def masked_word(self) -> str:
-        """The word with a secret value masked."""
-        return masked_word(self.word)
-
-    def __str__(self) -> str:
-        return f"{self.masked_word} ({self.source})"
-
-
-def masked_word(word: str) -> str:
-    """Return `--flag=value` or `NAME=value` with a secret value masked."""
-    name, equals, value = word.partition("=")
-    return f"{name}{equals}{shown(value)}"
 
 
 @dataclass(frozen=True)
@@ -249,25 +102,32 @@ class Flags:
         return cls(source, {}, (), None, None, (), "", "", False, Launch(source.unit, problem))
 
     @classmethod
-    def read(cls, source: FlagSource, host: HostFacts) -> Flags:
-        """Read the daemon on a host. An unknown fact is the problem of `launch`; raises errors of the connection."""
+    def read(cls, source: FlagSource, host: HostFacts, pending: frozenset[str] = frozenset()) -> Flags:
+        """Read the daemon on a host. An unknown fact is the problem of `launch`; raises errors of the connection.
+
+        pending: the files that will have changed before the next start.
+        """
         try:
-            return cls._read(source, host)
+            return cls._read(source, host, pending)
         except FactUnknown as error:
             return cls.unread(source, error.message)
 
     @classmethod
-    def _read(cls, source: FlagSource, host: HostFacts) -> Flags:
+    def _read(cls, source: FlagSource, host: HostFacts, pending: frozenset[str]) -> Flags:
         host.load(source.needed_facts)
         files = source.files_on(host)
         launch = source.query.read(host, texts={file.path: file.text for file in files})
         if launch.problem:
             return cls.unread(source, launch.problem)
-        variables = source.variables_in(launch.files, launch.absent)
+        launch = replace(launch, newer=launch.newer | pending)
         process = launch.process if _uses_script(source, launch) else None
         words = process.arguments if process and not source.variables_only else ()
         if process and not (process.environment if source.variables_only else any(map(_is_flag, words))):
             process = None  # it is still the start script
+        running = _running(words, separate=source.separate) if process else None
+        variables = source.variables_in(launch.files, launch.absent)
+        if running is not None:
+            variables = tuple(_with_running_values(source, launch, variables, running))
         are_scripts = all(host.need(IsShellScript(path)) for path in source.scripts if path in launch.files)
         owner = launch.process.unit if launch.process else ""
         unit = host.value(Unit(owner or source.unit)) or NO_UNIT
@@ -276,7 +136,7 @@ class Flags:
             source,
             _configured(source, host, (*_inherited(source, launch), *variables)),
             variables,
-            _running(words, separate=source.separate) if process else None,
+            running,
             process.environment if process else None,
             tuple(name for name in launch.manager if re.fullmatch(f"({source.prefix}|LD_).+|{_SETTINGS}", name)),
             unit.properties.get("Environment", ""),
@@ -351,7 +211,7 @@ class Flags:
 
     def _is_running(self, flag: ConfiguredFlag) -> bool:
         running = self._of_process.get(flag.name)
-        return running is not None and _normalized(running.word).rstrip("=") == _normalized(flag.word).rstrip("=")
+        return running is not None and normalized(running.word).rstrip("=") == normalized(flag.word).rstrip("=")
 
     @cached_property
     def _of_process(self) -> Mapping[str, ConfiguredFlag]:
@@ -438,11 +298,16 @@ class Flags:
     def _is_lost(self, flag: ConfiguredFlag) -> bool:
         """Return whether the next start lacks a flag. Another value is no loss, unless it leaves the state behind."""
         upcoming = self.next_value(flag.name)
-        if upcoming is None:
-            return True
+        if upcoming is None:  # a variable of the start script may have a value that is not known
+            return flag.name in _VITAL or not (self.uses_script and self.is_computed(flag.name))
         if flag.name not in _VITAL or self.source.same(flag.name, flag.value, upcoming):
             return False
         return _znodes(flag.value).isdisjoint(_znodes(upcoming))  # members may join and leave
+
+    def is_computed(self, name: str) -> bool:
+        """Return whether a file of variables sets a flag of the next start to a value that only a run would show."""
+        flag = self.upcoming.get(name)
+        return flag is not None and UNKNOWN in flag.word and flag.source.endswith(self.source.defaults)
 
     def next_value(self, name: str) -> str | None:
         """Return the value of a flag at the next start; None if it has none, or an unknown one."""
@@ -497,18 +362,18 @@ class Flags:
             return self._is_running(item) if self._of_process else None
         if self.running is None or self.environment is None:
             return None
-        if UNKNOWN in item.word:  # an unchanged file computes the same value again
-            return self.launch.unchanged
+        if UNKNOWN in item.word:
+            return _is_computed_again(item, self.launch)
         if item.word.startswith("--"):
-            return _normalized(self.running.get(item.name, "")) == _normalized(item.word)
+            return normalized(self.running.get(item.name, "")) == normalized(item.word)
         if flag := self.source.flag_of(item.name):
-            return _normalized(self.running.get(flag, "").partition("=")[2]) == item.value
+            return normalized(self.running.get(flag, "").partition("=")[2]) == item.value
         if item.name == "ULIMIT":
             limit = _open_files(item.value)
             return limit == self.open_files if limit else None
         if item.name in _SHELL_VARIABLES or (item.name not in self.environment and not self._exports):
             return None
-        return _normalized(self.environment.get(item.name, "")) == item.value
+        return normalized(self.environment.get(item.name, "")) == item.value
 
     @cached_property
     def _exports(self) -> bool:
@@ -539,7 +404,7 @@ class Flags:
                 continue
             if flag is not None and UNKNOWN in flag.word:  # the time of its file decides
                 continue
-            if _normalized(flag.word if flag else "") != _normalized(running):
+            if normalized(flag.word if flag else "") != normalized(running):
                 after = str(flag) if flag else "(no file sets it)"
                 differences[f"process, --{name}"] = (masked_word(running) or "(not set)", after)
         return differences | self._environment_differences(self.environment, waiting)
@@ -569,7 +434,7 @@ class Flags:
                     continue
             if source.separate and name.startswith(source.prefix):  # compared as a flag
                 continue
-            if variable is not None and variable.value != _normalized(value):
+            if variable is not None and variable.value != normalized(value):
                 differences[f"process, {name}"] = (shown(value), f"{shown(variable.value)} ({variable.source})")
             elif variable is None and name.startswith((source.prefix, "LIBPROCESS_", "GLOG_")):
                 differences[f"process, {name}"] = (shown(value), "(no file sets it)")
@@ -594,6 +459,32 @@ def _uses_script(source: FlagSource, launch: Launch) -> bool:
 
 def _variable(name: str, value: str, place: str) -> ConfiguredFlag:
     return ConfiguredFlag(name, f"{name}={value}", f"{name} in {place}", name)
+
+
+def _is_computed_again(variable: ConfiguredFlag, launch: Launch) -> bool:
+    """Return whether neither the file of a variable nor one that it reads has changed since the process started."""
+    text = launch.files.get(variable.source, "")
+    inputs = {variable.source, *(path for path in launch.files if path in text)}
+    if not re.search(rf"\b{variable.name}=.*{ZK_FILE}", text):  # the package's own line names it for the URL alone
+        inputs.discard(ZK_FILE)
+    return inputs.isdisjoint(launch.newer)
+
+
+def _with_running_values(
+    source: FlagSource, launch: Launch, variables: Sequence[ConfiguredFlag], running: Mapping[str, str]
+) -> Iterator[ConfiguredFlag]:
+    """Yield the variables. One like `IP=$(hostname -i)` gets the value of the process, unless its files are newer."""
+    environment = launch.process.environment if launch.process else {}
+    last = {variable.name: variable for variable in variables}
+    for variable in variables:
+        value = environment.get(variable.name)
+        if value is None and (word := running.get(source.flag_of(variable.name) or "")):
+            value = word.partition("=")[2]
+        is_open = UNKNOWN in variable.word and variable is last[variable.name]
+        if is_open and value is not None and _is_computed_again(variable, launch):
+            yield replace(variable, word=f"{variable.name}={value}")
+        else:
+            yield variable
 
 
 def _inherited(source: FlagSource, launch: Launch) -> Iterator[ConfiguredFlag]:
@@ -630,17 +521,13 @@ def _configured(source: FlagSource, host: HostFacts, variables: Iterable[Configu
         directory = f"{source.directory}/{flag}/"
         entries = host.value(FileTree(source.directory)) or ()
         files = [file for file in entries if file.path == directory + file.name and not file.name.startswith(".")]
-        if parts := [_normalized(f"{file.name}:{file.text}") for file in files if file.kind == "file" and file.size]:
+        if parts := [normalized(f"{file.name}:{file.text}") for file in files if file.kind == "file" and file.size]:
             flags[flag] = ConfiguredFlag(flag, f"--{flag}={';'.join(parts)}", directory)
     return flags
 
 
 def _is_flag(word: str) -> bool:
     return word.startswith("--")
-
-
-def _normalized(text: str) -> str:
-    return " ".join(text.split())
 
 
 def _open_files(limits: str) -> str:

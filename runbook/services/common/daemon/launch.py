@@ -88,6 +88,8 @@ class Launch:
     """The variables that systemd passes to every unit. Secret values are hashes."""
     unit_files: tuple[str, ...] = ()
     """The file of the unit, then its drop-ins in the order in which they take effect."""
+    newer: frozenset[str] = frozenset()
+    """The files that have changed since the process started."""
 
     def require_known(self) -> None:
         """Raise StepFailed if the daemon could not be read."""
@@ -191,8 +193,10 @@ class LaunchQuery:
             return Launch(self.unit, "", None, start, files, False, changed, absent, manager, paths)
         arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
         process = DaemonProcess(running.pid, running.user, arguments, environment, owner, running.open_files)
-        unchanged = bool(owner) and max(changed.values(), default=0) <= host.need(Clock()).time_of(running.started)
-        return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager, paths)
+        started = host.need(Clock()).time_of(running.started)
+        newer = frozenset(path for path, moment in changed.items() if moment > started)
+        unchanged = bool(owner) and not newer
+        return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager, paths, newer)
 
     def _next_start(
         self, host: HostFacts, service: unit_file.Settings, shell: Shell, running: ProcessDetails | None

@@ -143,8 +143,9 @@ class Shell:
             command = arguments if name == "exec" else [name, *arguments]
             self.command = [part for word in command for part in self._fields(word)] if certain else [UNKNOWN]
             self._replaced = name == "exec"
+            is_passed_on = name == "exec" or not depth  # in a sourced file, `A=1 b` sets A only for b
             for word in prefix:
-                self._assign(word, place, certain, exports=True)
+                self._assign(word, place, certain and is_passed_on, exports=True)
 
     def _forget(self, names: Sequence[str], place: str) -> None:
         for name in names:

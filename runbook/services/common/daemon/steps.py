@@ -173,7 +173,7 @@ class ConfiguredDaemon(PackagedDaemon):
         return (*super().needed_facts, *self.flags.needed_facts)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, host_of(state))
+        flags = Flags.read(self.flags, host_of(state), pending)
         flags.launch.require_known()
         if flags.elsewhere:
             assert flags.launch.process is not None

@@ -111,6 +111,11 @@ class ZnodeFlag:
         """
         if (self.runs and self.is_elsewhere) or self.leaves_state:
             raise _refusal([self])
+        if changes and self.parameter == MARATHON and not self.runs and self.flags.is_computed(self.name):
+            raise StepFailed(
+                f"could not determine the znode in --{self.name} of {self.daemon}, which has its state",
+                f"write it as plain text in {self.flags.upcoming[self.name].source}, then run this again",
+            )
         if changes and self.is_unknown:
             raise StepFailed(
                 f"could not determine the znode in --{self.name} of the running {self.daemon}",

@@ -1,4 +1,4 @@
-"""Copies of a daemon outside its unit, and the permissions of its files. The probes run in this machine's shell."""
+"""Copies of a daemon outside its unit, and the permissions of its files. They are read on this machine."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from local_host import ME, write_program
+from local_host import ME, PRESENT, LocalHost, write_program
+from model_host import ModelHost
 
 from runbook.remote.engine.step import Change, Step
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
@@ -17,10 +18,9 @@ from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 
 def planned(step: Step, directory: Path, unit: str) -> Change | None:
     """Plan a step on a host whose `systemctl show` prints `unit`."""
-    write_program(directory / "bin", "systemctl", f"echo {unit}")
+    write_program(directory / "bin", "systemctl", f"printf '%s\\n' LoadState=loaded ActiveState=active {unit}")
     environment = {"PATH": f"{directory}/bin:{os.environ['PATH']}"}
-    done = subprocess.run(["sh", "-c", step.probe()], env=environment, capture_output=True, text=True, check=True)
-    return step.plan(done.stdout)
+    return LocalHost(PRESENT[-1], directory / "state", environment=environment).plan(step)
 
 
 @pytest.fixture
@@ -61,5 +61,6 @@ def test_any_file_of_flags_that_others_may_write_is_drift(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize(("user", "drift"), [("mesos", False), ("", True)])
 def test_a_directory_stays_with_the_user_of_the_unit(user: str, drift: bool) -> None:
-    change = DaemonPaths("mesos-master", ("/var/lib/mesos",)).plan(f"User={user}\npath=755 mesos /var/lib/mesos\n")
+    host = ModelHost().unit("mesos-master", user=user).mkdir("/var/lib/mesos", owner="mesos", uid=995)
+    change = host.plan(DaemonPaths("mesos-master", ("/var/lib/mesos",)))
     assert (change is not None) is drift

@@ -1,30 +1,34 @@
 """Daemons that other tools set up: what they run with, what their next start has, and what the runbook then writes.
 
-The real probe reads the files and the process. The layouts follow AnsibleShipyard/ansible-mesos (variables),
+The layouts follow AnsibleShipyard/ansible-mesos (variables),
 deric/puppet-mesos (files without a newline) and mdsol/mesos_cookbook (a wrapper with all flags).
 """
 
 from __future__ import annotations
 
-import base64
 import os
-import re
 import shlex
 import subprocess
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from drift_host import DriftHost, moved
-from local_host import ME, PRESENT, LocalHost, encoded
+from local_host import PRESENT, LocalHost, write_program
 from mesos_site import site
+from model_daemons import LATER, start, write_flags, write_unit
+from model_host import ModelHost, on_models
+from model_mesos import MesosHost
 
 from runbook.errors import HostUnreachable, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.units import ManagerEnvironment
 from runbook.hashing import sha256
 from runbook.operations.drain.settings import survive_restart
 from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Output
+from runbook.remote.hosts import Hosts
+from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses
 from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, seen_from
 from runbook.services.common.daemon.flags import DROP, Flags, OwnUnit
@@ -32,48 +36,48 @@ from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
-from runbook.services.mesos.forecast import forecast_host, probe_of
+from runbook.services.mesos.forecast import forecast_host
 from runbook.services.mesos.steps import slave_service, slave_settings
 
 SITE = site()
 NODE = SITE.hosts[0]
-SOURCE = replace(flag_source(SLAVE), names="")  # no search among the processes of this machine
+SOURCE = flag_source(SLAVE)
 DESIRED = running_slave_flags(SITE, NODE) | {"containerizers": SITE.mesos.slave.containerizers}
 WORDS = [f"--{name}={value}" for name, value in DESIRED.items()]
 VARIABLES = {f"MESOS_{name.upper()}": value for name, value in DESIRED.items()}
 SERVICE = slave_service(SITE, NODE)
 WRAPPER = "/etc/mesos-chef/mesos-slave"
 PACKAGED = "ExecStart=/usr/bin/mesos-init-wrapper slave"
-ACTIVE = {"ActiveState": "active", "SubState": "running", "UnitFileState": "enabled"}
 
 
-class ForeignHost(DriftHost):
-    """A host whose files name each other: their paths are below the test's directory only while a probe runs."""
+class ForeignHost(MesosHost):
+    """A host on which another tool has written the unit and the wrappers."""
 
-    def write(self, path: str, text: str) -> None:
-        self.file(path, moved(text, self.root))
-
-    def unit(self, *lines: str, name: str = SLAVE) -> None:
-        self.write(f"/etc/systemd/system/{name}.service", "\n".join(["[Service]", *lines, ""]))
+    def service(self, *lines: str, name: str = SLAVE) -> None:
+        write_unit(self, name, *lines)
 
     def wrapper(self, *words: str) -> None:
-        self.unit(f"ExecStart={WRAPPER}")
+        self.service(f"ExecStart={WRAPPER}")
         command = " \\\n  ".join(["exec /usr/sbin/mesos-slave", *words])
         self.write(WRAPPER, f'#!/bin/bash\nexec 1> >(exec logger -t "slave")\n{command}\n')
 
-    def output(self, script: str) -> str:
-        def restored(match: re.Match[str]) -> str:
-            return match[1] + encoded(base64.b64decode(match[2]).decode().replace(str(self.root), ""))
-
-        return re.sub(r"(launch_file=\S+ )(\S+)", restored, super().output(script))
+    def start(self, *words: str, name: str = SLAVE, **environment: str) -> None:
+        start(self, name, words, environment)
 
     def flags(self) -> Flags:
-        return Flags.read(SOURCE, self.output(SOURCE.probe))
+        return Flags.read(SOURCE, self.facts())
 
 
 @pytest.fixture
-def host(tmp_path: Path) -> ForeignHost:
-    return ForeignHost(LocalHost(PRESENT[-1], tmp_path / "state"), tmp_path, {"MainPID": "0", **ACTIVE})
+def host() -> ForeignHost:
+    return ForeignHost()
+
+
+@pytest.fixture
+def hosts(host: ForeignHost, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hosts]:
+    on_models(monkeypatch, lambda _: host)
+    yield Hosts.of(SITE).only(NODE.name)
+    routes.forget()
 
 
 def settings(flags: Flags) -> tuple[Step, ...]:
@@ -105,7 +109,7 @@ def test_what_only_a_run_would_show_is_unknown(line: str) -> None:
 
 
 def test_the_next_start_follows_the_precedence_of_systemd_and_mesos(host: ForeignHost) -> None:
-    host.unit("Environment=MESOS_PORT=1 MESOS_IP=a MESOS_GC_DELAY=1", "EnvironmentFile=-/etc/sysconfig/m", PACKAGED)
+    host.service("Environment=MESOS_PORT=1 MESOS_IP=a MESOS_GC_DELAY=1", "EnvironmentFile=-/etc/sysconfig/m", PACKAGED)
     drop_in = "/etc/systemd/system/mesos-slave.service.d/own.conf"
     host.write(drop_in, "[Service]\nExecStart=\nExecStart=/usr/sbin/mesos-slave \\\n $OPTIONS\n")
     host.write("/etc/sysconfig/m", 'MESOS_IP=b\nexport MESOS_GC_DELAY=2\nOPTIONS="--port=2 --strict"\n')
@@ -119,7 +123,7 @@ def test_the_next_start_follows_the_precedence_of_systemd_and_mesos(host: Foreig
 
 
 def test_file_values_are_read_unless_they_are_secrets(host: ForeignHost) -> None:
-    host.wrapper(f"--master=file://{host.root}/etc/url", f"--credential=file://{host.root}/etc/login")
+    host.wrapper("--master=file:///etc/url", "--credential=file:///etc/login")
     host.write("/etc/url", "zk://a:2181/m\n")
     host.write("/etc/login", "ops effective-7\n")
     flags = host.flags()
@@ -130,7 +134,7 @@ def test_file_values_are_read_unless_they_are_secrets(host: ForeignHost) -> None
 @pytest.mark.parametrize("layout", ["defaults", "sourced", "environment file", "files", "wrapper"])
 def test_flags_in_force_from_another_place_cause_no_change(host: ForeignHost, layout: str) -> None:
     assignments = "".join(f'{name}="{value}"\n' for name, value in VARIABLES.items())
-    host.unit(PACKAGED, "EnvironmentFile=-/etc/sysconfig/mesos")
+    host.service(PACKAGED, "EnvironmentFile=-/etc/sysconfig/mesos")
     files = {
         "defaults": {"/etc/default/mesos-slave": assignments},
         "sourced": {"/etc/default/mesos-slave": ". /etc/own\n", "/etc/own": assignments},
@@ -142,13 +146,13 @@ def test_flags_in_force_from_another_place_cause_no_change(host: ForeignHost, la
         host.write(path, text)
     if layout == "wrapper":
         host.wrapper(*map(shlex.quote, WORDS))
-    host.file("/var/lib/mesos/meta/boot_id", Path("/proc/sys/kernel/random/boot_id").read_text())
-    host.file("/var/lib/mesos/meta/slaves/1-S0", "").with_name("latest").symlink_to("1-S0")
-    host.file("/bin/docker", "#!/bin/sh\n").chmod(0o755)
-    with host.running(*WORDS) if layout in ("files", "wrapper") else host.running(**VARIABLES):
-        host.write("/etc/mesos/zk", "zk://localhost:2181/mesos\n")  # newer than the process, and not read
-        state = host.output(probe_of(SITE))
-    forecast = forecast_host(SITE, NODE, Output(state, status=0), None, {"1-S0": ("web",)})
+    host.register("1-S0")
+    if layout in ("files", "wrapper"):
+        host.start(*WORDS)
+    else:
+        host.start(**VARIABLES)
+    host.write("/etc/mesos/zk", "zk://localhost:2181/mesos\n", LATER)  # newer than the process, and not read
+    forecast = forecast_host(SITE, NODE, host.facts(), None, {"1-S0": ("web",)})
     assert (forecast.slave_id, forecast.outcome) == ("1-S0", "– unchanged")
     assert forecast.flags is not None
     assert (written(forecast.flags), forecast.flags.lost()) == (set(), [])
@@ -162,7 +166,7 @@ def test_a_flag_of_a_foreign_wrapper_is_refused_with_its_place(host: ForeignHost
 
 
 def test_a_variable_of_the_start_script_gets_no_second_place(host: ForeignHost) -> None:
-    host.unit(PACKAGED)
+    host.service(PACKAGED)
     host.write("/etc/default/mesos", f"IP={NODE.address}\nexport MESOS_PORT=1\n")
     flags = host.flags()
     assert written(flags) == DESIRED.keys() - {"ip"}
@@ -172,15 +176,13 @@ def test_a_variable_of_the_start_script_gets_no_second_place(host: ForeignHost) 
         settings(host.flags())[0].plan("")
 
 
-def test_a_restart_that_loses_a_setting_asks_and_a_drain_is_refused(host: ForeignHost) -> None:
+def test_a_restart_that_loses_a_setting_asks_and_a_drain_is_refused(host: ForeignHost, hosts: Hosts) -> None:
     host.wrapper("--port=5051", "--credential=effective-8")
-    with host.running("--port=5052", "--gc_delay=1days", "--credential=effective-8", GLOG_v="1"):
-        state = host.state(SERVICE)
-    change = SERVICE.plan(state)
+    host.start("--port=5052", "--gc_delay=1days", "--credential=effective-8", GLOG_v="1")
+    change = host.plan(SERVICE)
     assert change is not None
     assert change.gates == (DROP,)
     assert "drops --gc_delay=1days, GLOG_v=1" in change.consequence
-    hosts = Mock(site=SITE, run=lambda _: {NODE.name: Output(state, status=0)})
     outcome = survive_restart(hosts, NODE, ["mesos_slave"]).probe()
     assert (outcome.holds, "would lose --gc_delay=1days" in outcome.text) == (False, True)
 
@@ -189,43 +191,53 @@ def test_a_computed_value_is_known_only_from_a_process_of_the_same_wrapper(host:
     host.wrapper("--work_dir=$(largest-disk)")
     with pytest.raises(StepFailed, match=f"without running {WRAPPER}"):
         host.flags().value("work_dir")
-    with host.running("--work_dir=/data"):
-        flags = host.flags()
+    host.start("--work_dir=/data")
+    flags = host.flags()
     for unchanged in (True, False):
         lost = replace(flags, launch=replace(flags.launch, unchanged=unchanged)).lost()
         assert ("--work_dir=/data" in lost) is not unchanged
 
 
 def test_arguments_of_marathons_wrapper_are_not_written_again(host: ForeignHost) -> None:
-    host.unit("ExecStart=/etc/wrapper", name="marathon")
+    host.service("ExecStart=/etc/wrapper", name="marathon")
     host.write("/etc/wrapper", f"#!/bin/sh\nexec /usr/bin/marathon --master {SITE.mesos_zk} --zk {SITE.marathon_zk}\n")
-    source = replace(marathon.flag_source(SITE), names="")
-    steps = fitted(marathon.settings(SITE, NODE), Flags.read(source, host.output(source.probe)))
+    source = marathon.flag_source(SITE)
+    steps = fitted(marathon.settings(SITE, NODE), Flags.read(source, host.facts()))
     assert {name for name, value in desired_flags(steps, source).items() if value} == {"hostname", "LIBPROCESS_IP"}
 
 
 @pytest.mark.parametrize("unit", ["mesos-agent", ""])
 def test_a_daemon_outside_its_unit_is_not_started_again(unit: str) -> None:
-    state = f"launch=read\nlaunch_pid=7\nlaunch_unit={unit}\nruns=--port=5051\n"
+    host = ModelHost().run(
+        7, "/usr/sbin/mesos-slave", "--port=5051", cgroups=f"1:name=systemd:/{unit or 'sshd'}.service"
+    )
+    if unit:
+        host.unit(unit, 7)
     for step in (SERVICE, OwnUnit(SOURCE)):
         with pytest.raises(StepFailed, match="nor starts a second one"):
-            step.plan(state, frozenset({"/etc/mesos-slave/port"}))
+            host.plan(step, "/etc/mesos-slave/port")
 
 
-@pytest.mark.parametrize("output", [Output(error=HostUnreachable("no route")), Output("", status=0)])
-def test_a_host_that_was_not_read_gets_no_flags(output: Output) -> None:
-    hosts = Mock(run=lambda *_: {"node1": output})
+UNREAD = [Unknown("no route", HostUnreachable("no route")), Unknown("systemd printed no answer")]
+
+
+@pytest.mark.parametrize("answer", UNREAD, ids=str)
+def test_a_host_that_was_not_read_gets_no_flags_and_shows_no_environment(
+    host: ForeignHost, hosts: Hosts, answer: Unknown
+) -> None:
+    host.start("--port=1", DSN="effective-9")
+    host.given[ManagerEnvironment] = answer
     (step,) = settings(Flags.ask(SOURCE, hosts)["node1"])
     with pytest.raises(StepFailed, match="could not determine the settings"):
         step.plan("")
-    assert not directories(SITE, SLAVE, "log_dir").run(hosts, str)["node1"].ok
+    directory = hosts.examine(directories(SITE, SLAVE, "log_dir").on)["node1"]
+    assert isinstance(directory, Unknown)
+    assert "effective-9" not in f"{step.message} {directory}"
 
 
-def test_a_script_gets_the_directory_of_the_process(host: ForeignHost) -> None:
-    hosts = Mock(run=lambda script, _: {"node1": Output(host.output(script), status=0)}, only=lambda _: hosts)
-    with host.running(MESOS_LOG_DIR="/data/logs"):
-        outputs = directories(SITE, SLAVE, "log_dir").run(hosts, lambda path: f"echo {path}\n")
-    assert outputs["node1"].stdout == "/data/logs\n"
+def test_the_directory_is_that_of_the_process(host: ForeignHost) -> None:
+    host.start(MESOS_LOG_DIR="/data/logs")
+    assert directories(SITE, SLAVE, "log_dir").on(host.facts()) == ("/data/logs",)
 
 
 @pytest.mark.parametrize(("running", "is_written"), [("n1.test", False), (NODE.address, True)])
@@ -233,8 +245,8 @@ def test_another_name_of_the_host_stays_if_it_is_in_force(
     running: str, is_written: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda _: (NODE.address,)))
-    process = f"runs=--hostname={running}\nruns=--master={SITE.mesos_zk}\n"
-    flags = Flags.read(SOURCE, f"launch=read\ngiven=hostname n1.test\n{process}")
+    host = write_flags(ModelHost(), "/etc/mesos-slave", {"hostname": "n1.test"})
+    flags = Flags.read(SOURCE, start(host, SLAVE, [f"--hostname={running}", f"--master={SITE.mesos_zk}"]).facts())
     assert ("hostname" in written(seen_from(NODE, flags))) is is_written
 
 
@@ -267,40 +279,56 @@ def test_a_value_of_a_wrapper_is_right_or_unknown(lines: str) -> None:
         "nohup /usr/sbin/mesos-agent --work_dir=/data &\necho $! > /run/pid\nsleep 2\nlogger started",
     ],
 )
-def test_a_handwritten_wrapper_is_followed_and_not_run(host: ForeignHost, text: str) -> None:
-    host.unit(f"ExecStart={WRAPPER}")
+def test_a_handwritten_wrapper_is_followed(host: ForeignHost, text: str) -> None:
+    host.service(f"ExecStart={WRAPPER}")
     host.write(WRAPPER, f"#!/bin/sh\ntouch /etc/ran\n{text}\n")
     host.write("/etc/site/mesos", "WORK=/data\nX=$(touch /etc/ran)\n")
     host.write("/etc/site/inner", "#!/bin/sh\nexec /usr/sbin/mesos-slave --work_dir=/data\n")
     assert host.flags().value("work_dir") == "/data"
-    assert not (host.root / "etc/ran").exists()
 
 
-@pytest.mark.parametrize("start", ["/usr/sbin/mesos-slave", WRAPPER])
-def test_a_file_that_only_systemd_reads_is_not_run(host: ForeignHost, start: str) -> None:
+@pytest.mark.parametrize("command", ["/usr/sbin/mesos-slave", WRAPPER])
+def test_a_file_that_only_systemd_reads_gives_flags(host: ForeignHost, command: str) -> None:
     host.wrapper()
-    host.unit("EnvironmentFile=/etc/default/mesos-slave", f"ExecStart={start}")
+    host.service("EnvironmentFile=/etc/default/mesos-slave", f"ExecStart={command}")
     host.write("/etc/default/mesos-slave", "MESOS_WORK_DIR=/data\nON_STOP=nice touch /etc/ran\n")
     assert host.flags().value("work_dir") == "/data"
-    assert not (host.root / "etc/ran").exists()
+
+
+def shell_with_unit(directory: Path, properties: str) -> LocalHost:
+    """This machine, on which systemd shows these properties for any unit."""
+    write_program(directory, "systemctl", f"printf '%s\\n' LoadState=loaded ActiveState=active {properties}")
+    return LocalHost(PRESENT[-1], directory / "state", environment={"PATH": f"{directory}:{os.environ['PATH']}"})
+
+
+def test_a_reading_runs_no_wrapper_and_no_file_of_variables(tmp_path: Path) -> None:
+    unit, wrapper, variables, environment, ran = (tmp_path / name for name in ("unit", "marathon", "a", "b", "ran"))
+    unit.write_text(f"[Service]\nEnvironmentFile={environment}\nExecStart={wrapper}\n")
+    wrapper.write_text(f"#!/bin/sh\ntouch {ran}\nexec /usr/bin/marathon\n")
+    variables.write_text(f"X=$(touch {ran})\nMARATHON_ZK=zk://a/m\n")
+    environment.write_text(f"MARATHON_HOSTNAME=a>{ran}\nON_STOP=nice touch {ran}\n")
+    files = {"defaults": (str(environment), str(variables)), "environment_files": (str(environment),)}
+    source = replace(marathon.flag_source(SITE), names="", directory="", **files)
+    flags = Flags.read(source, shell_with_unit(tmp_path, f"FragmentPath={unit}").facts())
+    assert (flags.value("zk"), flags.value("hostname")) == ("zk://a/m", f"a>{ran}")
+    assert not ran.exists()
 
 
 def test_a_launcher_that_cannot_be_read_gives_no_defaults(host: ForeignHost) -> None:
-    host.unit("ExecStart=/usr/bin/supervisord -n -c /etc/mesos.ini")
+    host.service("ExecStart=/usr/bin/supervisord -n -c /etc/mesos.ini")
     with pytest.raises(StepFailed, match="could not determine --work_dir"):
         host.flags().value("work_dir")
 
 
-def test_the_daemon_is_found_below_a_supervisor_that_is_the_main_process(host: ForeignHost) -> None:
-    query = LaunchQuery(SLAVE, "sed", f".*{sha256(bytes(host.root))}")
-    command = ["timeout", "600", "sed", "-u", f"#{sha256(bytes(host.root))}"]
+def test_the_daemon_is_found_below_a_supervisor_that_is_the_main_process(tmp_path: Path) -> None:
+    query = LaunchQuery(SLAVE, "sed", f".*{sha256(bytes(tmp_path))}")
+    command = ["timeout", "600", "sed", "-u", f"#{sha256(bytes(tmp_path))}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as supervisor:
         assert supervisor.stdin is not None
         assert supervisor.stdout is not None
         supervisor.stdin.write(b"ready\n")
         supervisor.stdout.readline()
-        host.properties["MainPID"] = str(supervisor.pid)
-        process = query.read(host.output(query.probe)).process
+        process = query.read(shell_with_unit(tmp_path, f"MainPID={supervisor.pid}").facts()).process
     assert process is not None
     assert (process.arguments[0], process.unit) == ("sed", SLAVE)
 
@@ -308,31 +336,34 @@ def test_the_daemon_is_found_below_a_supervisor_that_is_the_main_process(host: F
 @pytest.mark.parametrize("flag", ["--work_dir=/data", "--quorum=2", "--zk=zk://a/m", "--master=zk://a/m"])
 def test_no_approval_drops_the_place_of_the_state(host: ForeignHost, flag: str) -> None:
     host.wrapper("--port=5051")
-    with host.running("--port=5052", flag), pytest.raises(StepFailed, match=f"would lose {flag}"):
+    host.start("--port=5052", flag)
+    with pytest.raises(StepFailed, match=f"would lose {flag}"):
         host.plan(SERVICE)
 
 
 def test_a_stale_url_or_quorum_is_a_loss() -> None:
-    state = "launch=read\ngiven=quorum 1\ngiven=zk zk://localhost/m\nruns=--quorum=2\nruns=--zk=zk://a/m\n"
-    assert Flags.read(flag_source("mesos-master"), state).lost() == ["--quorum=2", "--zk=zk://a/m"]
+    host = write_flags(ModelHost(), "/etc/mesos-master", {"quorum": "1", "zk": "zk://localhost/m"})
+    start(host, "mesos-master", ["--quorum=2", "--zk=zk://a/m"])
+    assert Flags.read(flag_source("mesos-master"), host.facts()).lost() == ["--quorum=2", "--zk=zk://a/m"]
 
 
 @pytest.mark.parametrize(("path", "lost"), [("marathon", []), ("shop", ["--zk=zk://a/shop"])])
 def test_marathon_falls_back_only_on_the_url_of_mesos(host: ForeignHost, path: str, lost: list[str]) -> None:
-    host.unit("ExecStart=/usr/bin/marathon", f"User={ME}", name="marathon")
+    host.service("ExecStart=/usr/bin/marathon", name="marathon")
     host.write("/etc/mesos/zk", "zk://a/mesos\n")
-    source = replace(marathon.flag_source(SITE), names="")
-    with host.running("--master", "zk://a/mesos", "--zk", f"zk://a/{path}"):
-        assert Flags.read(source, host.output(source.probe)).lost() == lost
+    source = marathon.flag_source(SITE)
+    host.start("--master", "zk://a/mesos", "--zk", f"zk://a/{path}", name="marathon")
+    assert Flags.read(source, host.facts()).lost() == lost
 
 
 def test_marathon_is_not_restarted_on_its_fallback_unless_its_file_is_written(host: ForeignHost) -> None:
-    host.unit("ExecStart=/usr/bin/marathon", name="marathon")
+    host.service("ExecStart=/usr/bin/marathon", name="marathon")
     shop = site(more="marathon: {zk_path: /shop}")
     host.write("/etc/mesos/zk", f"{shop.mesos_zk}\n")
     step = marathon.service(shop, NODE)
-    with host.running("--master", shop.mesos_zk, "--zk", shop.marathon_zk):
-        state = host.state(step)
+    host.start("--master", shop.mesos_zk, "--zk", shop.marathon_zk, name="marathon")
+    host.write("/etc/default/marathon", "", LATER)
+    state = host.state()
     with pytest.raises(StepFailed, match=f"would lose --zk={shop.marathon_zk}"):
         step.plan(state)
     assert step.plan(state, frozenset({"/etc/marathon/conf/zk"})) is not None
@@ -340,19 +371,11 @@ def test_marathon_is_not_restarted_on_its_fallback_unless_its_file_is_written(ho
 
 def test_a_stopped_slave_with_computed_resources_has_a_forecast(host: ForeignHost) -> None:
     host.wrapper(*map(shlex.quote, WORDS), "--resources=mem:$(free-memory)", "--port=$(free-port)")
-    host.file("/var/lib/mesos/meta/boot_id", Path("/proc/sys/kernel/random/boot_id").read_text())
-    latest = host.file("/var/lib/mesos/meta/slaves/1-S0", "").with_name("latest")
-    latest.symlink_to("1-S0")
-    os.utime(latest, (2**31 - 1,) * 2, follow_symlinks=False)
-    forecast = forecast_host(SITE, NODE, Output(host.output(probe_of(SITE)), status=0), None, {})
+    forecast = forecast_host(SITE, NODE, host.register("1-S0").facts(), None, {})
     assert (forecast.problem, forecast.needs_reset) == ("", False)
 
 
-def test_an_environment_is_shown_nowhere() -> None:
-    state = "runs=--port=1\nenviron=JAVA_OPTS -Xmx1g -Dssl.keyStorePassword=effective-9\nenviron=DSN effective-9\n"
-    flags = Flags.read(SOURCE, f"launch=read\n{state}")
+def test_an_environment_is_shown_nowhere(host: ForeignHost) -> None:
+    host.start("--port=1", JAVA_OPTS="-Xmx1g -Dssl.keyStorePassword=effective-9", DSN="effective-9")
+    flags = host.flags()
     assert "effective-9" not in f"{flags.lost()} {flags!r}"
-    for output in (Output(state, status=137), Output(state, error=HostUnreachable("connection lost"))):
-        hosts = Mock(run=Mock(return_value={"node1": output}))
-        assert "effective-9" not in Flags.ask(SOURCE, hosts)["node1"].launch.problem
-        assert "effective-9" not in directories(SITE, SLAVE, "log_dir").run(hosts, str)["node1"].stdout

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from drift_host import DriftHost, Rooted
 from local_host import PRESENT, LocalHost
 from mesos_site import site
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
+from runbook.facts.system import Usage
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER
@@ -17,12 +19,18 @@ from runbook.services.mesos.steps import flag_directory
 
 MESOS = flag_directory(MASTER)
 MARATHON = next(step for step in marathon.settings(site(), site().hosts[0]) if isinstance(step, FlagDirectory))
+# the lines' form is that of stout's flags (Mesos 0.28.0, 3rdparty/libprocess/3rdparty/stout/include/stout/flags)
+USAGE = "Usage: mesos-master [options]\n  --[no-]hostname_lookup     Whether …\n  --roles=VALUE    A comma …"
 
 
-def state(*names: str, unknown: str = "", variables: tuple[str, ...] = ()) -> str:
-    """The output of the probe; variables are written as `NAME FILE`."""
-    lines = [f"file={name}" for name in names] + [f"variable={variable}" for variable in variables]
-    return "\n".join([*lines, *([f"unknown={unknown}"] if unknown else [])])
+def state(*names: str, variables: tuple[str, ...] = ()) -> str:
+    """A host with these files in the directories of both daemons; variables are written as `NAME FILE`."""
+    host = ModelHost(given={Usage: USAGE})
+    for name in names:
+        host.write(f"{MESOS.directory}/{name}", "x\n").write(f"{MARATHON.directory}/{name}", "x\n")
+    for name, path in map(str.split, variables):
+        host.write(path, f"{host.files[path].text if path in host.files else ''}{name}=1\n")
+    return host.state()
 
 
 @pytest.mark.parametrize(
@@ -46,7 +54,7 @@ def test_flags_that_the_program_knows_are_left_alone(step: FlagDirectory, output
     [
         (
             MESOS,
-            state("ip.bak", unknown="ip.bak"),
+            state("ip.bak"),
             "/etc/mesos-master/ip.bak: not a flag",
             "mv /etc/mesos-master/ip.bak",
         ),
@@ -99,65 +107,39 @@ def test_flags_that_keep_the_program_from_starting_are_refused(
     assert hint in str(refused.value.hint)
 
 
-@pytest.fixture(params=PRESENT)
-def host(request: pytest.FixtureRequest, tmp_path: Path) -> DriftHost:
-    return DriftHost(LocalHost(request.param, tmp_path / "var/lib/runbook"), tmp_path)
+def test_mesos_is_asked_about_flags_that_the_runbook_does_not_write() -> None:
+    names = "quorum", "?no-hostname_lookup", "roles", "quorum.rpmnew", ".hidden", "hostname_lookupx", "no such flag"
+    with pytest.raises(StepFailed, match=r"^/etc/mesos-master/hostname_lookupx, /etc/mesos-master/no such flag: not a"):
+        MESOS.plan(state(*names))
 
 
-def test_mesos_is_asked_about_flags_that_the_runbook_does_not_write(host: DriftHost) -> None:
-    # the lines' form is that of stout's flags (Mesos 0.28.0, 3rdparty/libprocess/3rdparty/stout/include/stout/flags)
-    usage = "Usage: mesos-master [options]\n  --[no-]hostname_lookup     Whether …\n  --roles=VALUE    A comma …"
-    program = host.root / "bin/mesos-master"
-    program.write_text(f"#!/bin/sh\ncat <<'END' >&2\n{usage}\nEND\nexit 1\n")
-    program.chmod(0o755)
-    for name in (
-        "quorum",
-        "?no-hostname_lookup",
-        "roles",
-        "quorum.rpmnew",
-        ".hidden",
-        "hostname_lookupx",
-        "no such flag",
-    ):
-        host.file(f"/etc/mesos-master/{name}", "x\n")
-    host.file("/etc/default/mesos", "export IP=198.51.100.11\n")
-    host.file("/etc/default/mesos-master", "PORT=8150\nZK=`cat /etc/mesos/zk`\nCLUSTER=\n")
-    assert host.state(MESOS).splitlines() == [
-        "file=?no-hostname_lookup",
-        "file=hostname_lookupx",
-        "unknown=hostname_lookupx",
-        "file=no such flag",
-        "unknown=no such flag",
-        "file=quorum",
-        "file=quorum.rpmnew",
-        "file=roles",
-        "variable=IP /etc/default/mesos",
-        "variable=PORT /etc/default/mesos-master",
-        "variable=ZK /etc/default/mesos-master",
-    ]
+def test_mesos_ignores_an_empty_variable_and_not_an_exported_one() -> None:
+    host = ModelHost().write("/etc/mesos-master/cluster", "x\n").write("/etc/default/mesos-master", "CLUSTER=\n")
+    assert host.plan(MESOS) is None
+    with pytest.raises(StepFailed, match="IP in /etc/default/mesos both set"):
+        host.write("/etc/default/mesos", "export IP=198.51.100.11\n").plan(MESOS)
 
 
-def test_the_directory_of_marathon_is_read_like_its_start_script_does(host: DriftHost) -> None:
-    assert host.state(MARATHON) == ""
-    for name in ("zk", "?disable_ha", ".hidden", "sub/deep", "with blank"):
-        host.file(f"/etc/marathon/conf/{name}", "x\n")
-    text = "# MARATHON_COMMENT=1\nJAVA_OPTS=-Xmx1g\nMARATHON_MESOS_ROLE=\n export MARATHON_MAX_APPS=3\n"
-    host.file("/etc/default/marathon", text)
-    assert host.state(MARATHON).splitlines() == [
-        *("file=?disable_ha", "file=sub/deep", "file=with blank", "file=zk"),
-        *(
-            f"variable={name} /etc/default/marathon"
-            for name in ("JAVA_OPTS", "MARATHON_MESOS_ROLE", "MARATHON_MAX_APPS")
-        ),
-    ]
+def test_the_directory_of_marathon_is_read_like_its_start_script_does() -> None:
+    with pytest.raises(StepFailed, match=r"^/etc/marathon/conf/sub/deep, /etc/marathon/conf/with blank: not a flag"):
+        MARATHON.plan(state("zk", "?disable_ha", ".hidden", "sub/deep", "with blank"))
+    host = ModelHost().write("/etc/default/marathon", "# MARATHON_COMMENT=1\nJAVA_OPTS=-Xmx1g\n")
+    assert host.plan(MARATHON) is None
+    for line in "MARATHON_ZKK=\n", " export MARATHON_ZKK=3\n":
+        with pytest.raises(StepFailed, match="MARATHON_ZKK in /etc/default/marathon"):
+            host.write("/etc/default/marathon", line).plan(MARATHON)
 
 
-def test_leftovers_of_rpm_are_moved_to_the_backup(host: DriftHost) -> None:
+@pytest.mark.parametrize("shell", PRESENT)
+def test_leftovers_of_rpm_are_moved_to_the_backup(tmp_path: Path, shell: str) -> None:
+    conf = tmp_path / "conf"
+    conf.mkdir()
     for name in ("zk", "zk.rpmsave", "master.rpmnew"):
-        host.file(f"/etc/marathon/conf/{name}", f"{name}\n")
-    change = host.shell.apply(Rooted(MARATHON, host.root))
+        (conf / name).write_text(f"{name}\n")
+    step = replace(MARATHON, source=replace(MARATHON.source, directory=str(conf), defaults=()))
+    change = LocalHost(shell, tmp_path / "state").apply(step)
     assert change is not None
-    assert "-/etc/marathon/conf/zk.rpmsave (left by rpm; a backup is kept)\n" in change.diff
-    assert [file.name for file in (host.root / "etc/marathon/conf").iterdir()] == ["zk"]
-    backup = host.root / f"var/lib/runbook/backup/record{host.root}/etc/marathon/conf"
+    assert f"-{conf}/zk.rpmsave (left by rpm; a backup is kept)\n" in change.diff
+    assert [file.name for file in conf.iterdir()] == ["zk"]
+    backup = tmp_path / f"state/backup/record{conf}"
     assert sorted(file.read_text() for file in backup.iterdir()) == ["master.rpmnew\n", "zk.rpmsave\n"]

@@ -1,30 +1,22 @@
-"""The flags that a daemon's files set, those that its process runs with, and flags that no parameter names.
-
-The tests describe a host by the text that the probe prints. `test_the_probe_prints_what_the_tests_describe` compares
-such a text with the output of the real probe.
-"""
+"""The flags that a daemon's files set, those that its process runs with, and flags that no parameter names."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
 import pytest
-from drift_host import DriftHost
-from local_host import PRESENT, LocalHost
 from mesos_site import site
+from model_daemons import LATER, install_marathon, install_mesos, start, write_flags, write_unit, write_variables
+from model_host import ModelHost
 
+from runbook.facts.units import ManagerEnvironment
 from runbook.remote.engine.step import Change
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.steps import master_service, slave_service
-
-WRAPPER = "{ path=/usr/bin/mesos-init-wrapper ; argv[]=/usr/bin/mesos-init-wrapper master ; ignore_errors=no ; pid=0 }"
-STARTED = 9100.0
-"""When the described process started, by the clock of its host."""
 
 
 @dataclass(frozen=True)
@@ -44,49 +36,31 @@ class Daemon:
         default_factory=lambda: {"LOGS": "/var/log/mesos", "PORT": "8150", "ZK": "zk://a:2181/mesos"}
     )
     manager: tuple[str, ...] = ()
-    script: str = WRAPPER
+    command: str = ""
+    """The ExecStart of a unit in /etc."""
     newer: tuple[str, ...] = ()
     drop_in: str = ""
 
-    def __str__(self) -> str:
-        variables = [("/etc/default/mesos", pair) for pair in self.mesos.items()]
-        variables += [("/etc/default/mesos-master", pair) for pair in self.own.items()]
-        return "\n".join(
-            [
-                "launch=read",
-                f"script=ExecStart={self.script}",
-                "unit_Environment=",
-                *(f"launch_manager={name} 1" for name in self.manager),
-                *(f"given={name} {text}" for name, text in self.files.items()),
-                *(f"assigned={file} {name}" for file, (name, _) in variables),
-                *(f"variable={file} {name} {value}" for file, (name, value) in variables),
-                "sourced=yes",
-                *(f"runs={word}" for word in self.words),
-                *(f"environ={name} {value}" for name, value in self.environment.items()),
-                "files=8192",
-            ]
-        )
-
     @property
-    def service(self) -> str:
-        """The output of the probe of the service."""
-        state = ("active", "running") if self.words else ("inactive", "dead")
-        lines = [
-            *("LoadState=loaded", f"ActiveState={state[0]}", f"SubState={state[1]}", "UnitFileState=enabled"),
-            *("MainPID=7", "ActiveEnterTimestampMonotonic=0", "NeedDaemonReload=no", "ticks=10000", "hertz=100"),
-            *("now=10000", "uptime=1000", *(f"watched={STARTED + 1} {path}" for path in self.newer)),
-        ]
-        lines += [f"dropin={STARTED + 1} no {self.drop_in}"] if self.drop_in else []
-        return "\n".join([*lines, str(self)])
+    def host(self) -> ModelHost:
+        host = install_mesos(ModelHost(), MASTER, self.files, self.own, common=self.mesos)
+        host.given[ManagerEnvironment] = {"PATH": "/usr/bin", **dict.fromkeys(self.manager, "1")}
+        if self.command:
+            write_unit(host, MASTER, f"ExecStart={self.command}")
+        if self.drop_in:
+            host.write(self.drop_in, "[Service]\nNice=1\n", LATER).unit(MASTER, drop_ins=(self.drop_in,))
+        for path in self.newer:
+            host.files[path] = replace(host.files[path], modified=LATER, changed=LATER)
+        return start(host, MASTER, self.words, self.environment) if self.words else host
 
 
 def foreign(daemon: Daemon, *allowed: str) -> Change | None:
-    return ForeignFlags(flag_source(MASTER), frozenset(allowed)).plan(str(daemon))
+    return daemon.host.plan(ForeignFlags(flag_source(MASTER), frozenset(allowed)))
 
 
 def planned(daemon: Daemon, *allowed: str) -> Change | None:
     parameters = site(more=f"mesos: {{master: {{allowed_flags: [{', '.join(allowed)}]}}}}")
-    return master_service(parameters).plan(daemon.service)
+    return daemon.host.plan(master_service(parameters))
 
 
 def changed(change: Change | None) -> Change:
@@ -94,48 +68,36 @@ def changed(change: Change | None) -> Change:
     return change
 
 
-# the probe
+# the files
 
 
-@pytest.fixture(params=PRESENT)
-def host(request: pytest.FixtureRequest, tmp_path: Path) -> DriftHost:
-    properties = {"MainPID": "0", "ExecStart": WRAPPER, "Environment": ""}
-    return DriftHost(LocalHost(request.param, tmp_path / "state"), tmp_path, properties)
+def test_the_url_is_read_from_its_file_and_a_secret_becomes_a_hash() -> None:
+    host = Daemon(files={"authentication_secret": "geheim-1"}).host.write("/etc/mesos/zk", "zk://b:2181/mesos\n")
+    host.write("/etc/default/mesos-master", "PORT=8150\nexport ZK=`cat /etc/mesos/zk`\n")
+    flags = Flags.read(flag_source(MASTER), host.facts())
+    assert flags.configured["zk"].word == "--zk=zk://b:2181/mesos"
+    assert flags.configured["authentication_secret"].value.startswith("secret:")
+    assert "geheim" not in repr(flags)
 
 
-def test_the_probe_prints_what_the_tests_describe(host: DriftHost) -> None:
-    described = Daemon()
-    for name, text in described.files.items():
-        host.file(f"/etc/mesos-master/{name}", f"{text}\n")
-    host.file("/etc/mesos/zk", "zk://a:2181/mesos\n")
-    host.file("/etc/default/mesos", "LOGS=/var/log/mesos\n")
-    host.file("/etc/default/mesos-master", f"PORT=8150\nexport ZK=`cat {host.root}/etc/mesos/zk`\n")
-    (host.root / "manager").write_text("LANG=C\nMESOS_QUORUM=1\n")
-    step = ForeignFlags(flag_source(MASTER))
-    with host.running(*described.words, **described.environment):
-        lines = host.state(step).splitlines()
-        host.file("/etc/mesos-master/authentication_secret", "geheim-1\n")
-        secret = host.state(step)
-    # the process is a shell with the words of the master as its arguments
-    printed = {line for line in lines if line[:5] != "runs=" or line.startswith("runs=--")}
-    expected = set(str(replace(described, manager=("MESOS_QUORUM",))).splitlines())
-    assert {line.partition("=")[0] for line in expected - printed} <= {"files"}
-    assert all(line.startswith(("launch_", "files=", "environ=PATH ")) for line in printed - expected)
-    assert "geheim" not in secret
-    assert "given=authentication_secret secret:" in secret
-
-
-def test_directories_of_attributes_and_resources_join_as_in_the_start_script(host: DriftHost) -> None:
+def test_directories_of_attributes_and_resources_join_as_in_the_start_script() -> None:
     """mesos-init-wrapper: `printf ';%s'` of `name:content` of each file that is not empty."""
-    for name, text in {"attributes/rack": "r1\n", "attributes/level": "3\n", "attributes/empty": ""}.items():
-        host.file(f"/etc/mesos-slave/{name}", text)
-    host.file("/etc/mesos-slave/resources/ports", "[8401-8599]\n")
-    step = ForeignFlags(flag_source(SLAVE))
-    state = host.state(step)
-    configured = Flags.read(flag_source(SLAVE), state).configured
+    files = {"attributes/rack": "r1", "attributes/level": "3", "resources/ports": "[8401-8599]"}
+    host = install_mesos(ModelHost(), SLAVE, files).write("/etc/mesos-slave/attributes/empty", "")
+    configured = Flags.read(flag_source(SLAVE), host.facts()).configured
     assert configured["attributes"].word == "--attributes=level:3;rack:r1"
     assert configured["resources"].word == "--resources=ports:[8401-8599]"
-    assert step.plan(state) is None
+    assert host.plan(ForeignFlags(flag_source(SLAVE))) is None
+
+
+def test_a_link_is_a_flag_of_mesos_and_not_of_marathon(source: FlagSource) -> None:
+    """mesos-init-wrapper tests with `-f`; Marathon's script runs `find -type f`."""
+    link, service = "/etc/mesos-master/roles", master_service(site())
+    host = Daemon().host.write(link, "web\n", LATER, is_link=True)
+    assert host.plan(service, "/etc/mesos-master/ip").gates == (ACTIVATE,)
+    assert start(host.write(link, "web\n", is_link=True), MASTER).plan(service) is None
+    host = install_marathon(ModelHost()).write(f"{marathon.CONF}/mesos_role", "web\n", is_link=True)
+    assert host.plan(ForeignFlags(source)) is None
 
 
 # foreign flags
@@ -251,9 +213,8 @@ def test_variables_that_the_start_script_does_not_export_are_not_missed() -> Non
 
 def test_a_unit_that_does_not_run_the_start_script_is_not_compared() -> None:
     """The files have no effect on its process; the step of the unit reports the other ExecStart."""
-    script = "{ path=/usr/sbin/mesos-master ; argv[]=/usr/sbin/mesos-master ; pid=0 }"
-    daemon = Daemon(script=script, words=("--quorum=1",))
-    assert Flags.read(flag_source(MASTER), str(daemon)).running is None
+    daemon = Daemon(command="/usr/sbin/mesos-master", words=("--quorum=1",))
+    assert Flags.read(flag_source(MASTER), daemon.host.facts()).running is None
     assert planned(daemon) is None
 
 
@@ -287,7 +248,7 @@ def test_a_foreign_variable_is_reported_with_the_value_of_its_own_file() -> None
 
 
 def test_a_restart_with_another_quorum_needs_a_gate() -> None:
-    change = changed(master_service(site(masters=5)).plan(Daemon(files={"quorum": "3"}).service))
+    change = changed(master_service(site(masters=5)).plan(Daemon(files={"quorum": "3"}).host.state()))
     assert (change.gate, change.consequence.partition(":")[0]) == ("change-quorum", "quorum 2 -> 3")
 
 
@@ -298,7 +259,7 @@ def test_a_restart_that_activates_a_foreign_flag_needs_a_gate() -> None:
     flag = "--max_slave_ping_timeouts=10 (/etc/mesos-master/max_slave_ping_timeouts)"
     assert change.consequence == f"the restart activates 1 foreign flag: {flag}"
     assert f"+foreign {flag}\n" in change.diff
-    change = changed(master_service(site(), "change-quorum", "quorum 2 -> 3").plan(daemon.service))
+    change = changed(master_service(site(), "change-quorum", "quorum 2 -> 3").plan(daemon.host.state()))
     assert change.gate == "change-quorum"
     assert change.consequence.startswith("quorum 2 -> 3; the restart activates 1 foreign flag")
 
@@ -309,7 +270,7 @@ def test_a_restart_that_activates_a_foreign_drop_in_needs_a_gate() -> None:
     change = changed(planned(daemon))
     assert (change.gate, path in change.consequence) == (ACTIVATE, True)
     allowed = site(more="mesos: {master: {allowed_drop_ins: [nice.conf]}}")
-    assert changed(master_service(allowed).plan(daemon.service)).gate is None
+    assert changed(master_service(allowed).plan(daemon.host.state())).gate is None
 
 
 def test_a_start_shows_the_foreign_flags_that_it_activates() -> None:
@@ -320,18 +281,7 @@ def test_a_start_shows_the_foreign_flags_that_it_activates() -> None:
 
 # Marathon
 
-MARATHON = """\
-launch=read
-script=ExecStart={ path=/usr/bin/marathon ; argv[]=/usr/bin/marathon }
-given=hostname 198.51.100.11
-assigned=/etc/default/marathon LIBPROCESS_IP
-variable=/etc/default/marathon LIBPROCESS_IP 198.51.100.11
-sourced=yes
-runs=-Xmx512m
-runs=mesosphere.marathon.Main
-runs=--hostname
-runs=198.51.100.11
-"""
+ADDRESS = "198.51.100.11"
 
 
 @pytest.fixture
@@ -340,15 +290,12 @@ def source() -> FlagSource:
 
 
 def test_foreign_flags_of_marathon_are_files_and_variables(source: FlagSource) -> None:
-    healthy = f"{MARATHON}environ=LIBPROCESS_IP 198.51.100.11\n"
-    assert ForeignFlags(source).plan(healthy) is None
-    files = "given=event_subscriber http_callback\ngiven=http_credentials secret:1\n"
+    flags, own = {"hostname": ADDRESS}, {"LIBPROCESS_IP": ADDRESS}
+    host = start(install_marathon(ModelHost(), flags, own), "marathon")
+    assert host.plan(ForeignFlags(source)) is None
+    write_flags(host, marathon.CONF, {"event_subscriber": "http_callback", "http_credentials": "secret:1"})
     variables = {"MARATHON_MAX_TASKS_PER_OFFER": "5", "MARATHON_APP_ID": "x", "JAVA_OPTS": "-Xmx1g"}
-    assigned = "".join(
-        f"assigned=/etc/default/marathon {name}\nvariable=/etc/default/marathon {name} {value}\n"
-        for name, value in variables.items()
-    )
-    state = healthy + files + assigned
+    state = write_variables(host, marathon.DEFAULTS, own | variables).state()
     summary = changed(ForeignFlags(source).plan(state)).summary
     for text in (
         "--event_subscriber=http_callback (/etc/marathon/conf/event_subscriber; activated",
@@ -363,8 +310,10 @@ def test_foreign_flags_of_marathon_are_files_and_variables(source: FlagSource) -
 
 
 def test_a_marathon_with_other_flags_than_its_files_differs(source: FlagSource) -> None:
-    words = "runs=--http_credentials\nruns=secret:1\nruns=--https_port\nruns=8443\nenviron=LIBPROCESS_IP 127.0.0.1\n"
-    assert Flags.read(source, MARATHON + words).differences(frozenset()) == {
+    words = ("--hostname", ADDRESS, "--http_credentials", "secret:1", "--https_port", "8443")
+    host = install_marathon(ModelHost(), {"hostname": ADDRESS}, {"LIBPROCESS_IP": ADDRESS})
+    start(host, "marathon", words, {"LIBPROCESS_IP": "127.0.0.1"})
+    assert Flags.read(source, host.facts()).differences(frozenset()) == {
         "process, --http_credentials": ("--http_credentials=***", "(no file sets it)"),
         "process, --https_port": ("--https_port=8443", "(no file sets it)"),
         "process, LIBPROCESS_IP": ("127.0.0.1", "198.51.100.11 (/etc/default/marathon)"),

@@ -7,23 +7,26 @@ from contextlib import nullcontext
 from unittest.mock import Mock
 
 import pytest
-from local_host import encoded
 from mesos_site import site
+from model_daemons import install_marathon, start, write_flags, write_unit, write_variables
+from model_host import ModelHost, on_models
 
 from runbook.errors import HostUnreachable, NotReady, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.units import Unit
 from runbook.remote.engine.step import Step
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses, znodes
 from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, fitting
-from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
-from runbook.services.zookeeper.connection import READ_URL, connection_steps
+from runbook.services.zookeeper.connection import connection_steps
 from runbook.site import HostParameters
 
 _PLAIN = site()
@@ -34,8 +37,7 @@ NODE = SITE.hosts[0]
 ENSEMBLE = f"zk://{SITE.zookeeper_hosts}"
 FORMER, SHIPPED = f"{ENSEMBLE}/former", "zk://localhost:2181/mesos"
 SOURCES = {MASTER: flag_source(MASTER, SITE), SLAVE: flag_source(SLAVE, SITE), "marathon": marathon.flag_source(SITE)}
-NEW = "launch=read\n"
-INSTALLED = "script=ExecStart={ path=/usr/bin/marathon ; argv[]=/usr/bin/marathon ; pid=0 }\n"
+NEW = ModelHost()
 
 
 def settings(unit: str, host: HostParameters = NODE) -> Sequence[Step]:
@@ -44,17 +46,16 @@ def settings(unit: str, host: HostParameters = NODE) -> Sequence[Step]:
     return mesos.slave_settings(SITE, host, docker=True) if unit == SLAVE else marathon.settings(SITE, host)
 
 
-def stopped(unit: str, url: str) -> str:
-    """The output of the probe for a daemon whose files have this URL: for Marathon, that of its state."""
+def stopped(unit: str, url: str) -> ModelHost:
+    """A host with a daemon whose files have this URL: for Marathon, that of its state."""
     if unit == "marathon":
-        return f"{NEW}given=master {SITE.mesos_zk}\ngiven=zk {url}\n"
-    place = f"/etc/default/{unit} {'ZK' if unit == MASTER else 'MASTER'}"
-    return f"{NEW}assigned={place}\nvariable={place} {url}\nsourced=yes\n"
+        return write_flags(ModelHost(), marathon.CONF, {"master": SITE.mesos_zk, "zk": url})
+    return write_variables(ModelHost(), f"/etc/default/{unit}", {"ZK" if unit == MASTER else "MASTER": url})
 
 
-def running(unit: str, url: str, files: str = "") -> str:
+def running(unit: str, url: str, files: str = "", *more: str) -> ModelHost:
     words = {MASTER: [f"--zk={url}"], SLAVE: [f"--master={url}"], "marathon": ["--master", SITE.mesos_zk, "--zk", url]}
-    return stopped(unit, files or url) + "".join(f"runs={word}\n" for word in words[unit])
+    return start(stopped(unit, files or url), unit, [*words[unit], *more], {})
 
 
 def desired(unit: str) -> str:
@@ -69,8 +70,8 @@ def refusal(steps: Sequence[Step]) -> str:
     return step.message
 
 
-def alone(unit: str, state: str) -> tuple[Step, ...]:
-    return fitted(settings(unit), Flags.read(SOURCES[unit], state))
+def alone(unit: str, state: ModelHost) -> tuple[Step, ...]:
+    return fitted(settings(unit), Flags.read(SOURCES[unit], state.facts()))
 
 
 Cluster = Callable[..., Hosts]
@@ -80,17 +81,20 @@ Cluster = Callable[..., Hosts]
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Return hosts with this /etc/mesos/zk, and these states of daemons on node1 to node3; None: no answer."""
 
-    def hosts(states: dict[str, list[str | None]], url: str = "") -> Hosts:
-        def run(asked: Hosts, script: str) -> dict[str, Output]:
-            if script == READ_URL:
-                return {host.name: Output(url, status=0) for host in asked}
-            unit = next(unit for unit, source in SOURCES.items() if source.probe == script)
-            by_name = dict(zip(("node1", "node2", "node3"), states.get(unit, []), strict=False))
-            answers = {host.name: by_name.get(host.name, NEW) for host in asked}
-            silent = Output(error=HostUnreachable("no route"))
-            return {name: Output(state, status=0) if state else silent for name, state in answers.items()}
+    def hosts(states: dict[str, list[ModelHost | None]], url: str = "") -> Hosts:
+        def model(name: str) -> ModelHost:
+            host = ModelHost().write(ZK_FILE, f"{url}\n") if url else ModelHost()
+            for unit, daemons in states.items():
+                daemon = dict(zip(("node1", "node2", "node3"), daemons, strict=False)).get(name, NEW)
+                if daemon is None:
+                    host.given[Unit(unit)] = Unknown("no route", HostUnreachable("no route"))
+                    continue
+                host.files |= daemon.files
+                host.units |= daemon.units
+                host.processes |= daemon.processes
+            return host
 
-        monkeypatch.setattr(Hosts, "run", run)
+        on_models(monkeypatch, model)
         return Hosts.of(SITE)
 
     yield hosts
@@ -136,22 +140,19 @@ def test_a_refusal_shows_no_digest() -> None:
     assert (FORMER in message, "hush-4412" in message) == (True, False)
 
 
-UNREAD = "runs=mesosphere.marathon.Main\n"
-"""A process that shows no flags."""
-ACTIVE = (
-    "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nMainPID=7\n"
-    "ticks=100\nhertz=100\nnow=1800000100.0\nuptime=100.0\n"
-)
+def unread(host: ModelHost, unit: str) -> ModelHost:
+    """Start a process that shows no flags."""
+    return start(host, unit, (), {})
 
 
-def marathon_1_4(url: str) -> str:
-    """The process of Marathon 1.3.7 to 1.4, whose start script passes all flags in variables."""
-    return f"{UNREAD}environ=MARATHON_CMD_MASTER {SITE.mesos_zk}\nenviron=MARATHON_CMD_ZK {url}\n"
+def marathon_1_4(host: ModelHost, url: str) -> ModelHost:
+    """Start Marathon 1.3.7 to 1.4, whose start script passes all flags in variables."""
+    return start(host, "marathon", (), {"MARATHON_CMD_MASTER": SITE.mesos_zk, "MARATHON_CMD_ZK": url})
 
 
 def test_marathon_1_4_is_restarted_on_its_znode() -> None:
-    state = ACTIVE + stopped("marathon", SITE.marathon_zk) + marathon_1_4(SITE.marathon_zk)
-    change = marathon.service(SITE, NODE).plan(state, frozenset({f"{marathon.CONF}/zk"}))
+    host = marathon_1_4(stopped("marathon", SITE.marathon_zk), SITE.marathon_zk)
+    change = host.plan(marathon.service(SITE, NODE), f"{marathon.CONF}/zk")
     assert change is not None
     assert (change.actions, change.gates) == (("restart",), ())
 
@@ -161,7 +162,7 @@ def test_marathon_1_4_gets_other_members_or_is_upgraded_only_on_its_znode(versio
     desired_site = SITE.model_copy(update={"marathon": SITE.marathon.model_copy(update={"version": version})})
 
     def refused(url: str) -> str:
-        flags = Flags.read(marathon.flag_source(desired_site), NEW + marathon_1_4(url))
+        flags = Flags.read(marathon.flag_source(desired_site), marathon_1_4(ModelHost(), url).facts())
         return refusal(fitted(marathon.settings(desired_site, NODE), flags))
 
     assert not refused(f"zk://{NODE.address}:2181/marathon")
@@ -170,19 +171,22 @@ def test_marathon_1_4_gets_other_members_or_is_upgraded_only_on_its_znode(versio
 
 @pytest.mark.parametrize("unit", SOURCES)
 def test_no_url_is_written_for_a_process_whose_znode_is_unknown(unit: str) -> None:
-    assert "could not determine the znode" in refusal(alone(unit, NEW + UNREAD))
-    assert FORMER in refusal(alone(unit, stopped(unit, FORMER) + UNREAD))
-    assert not refusal(alone(unit, stopped(unit, desired(unit)) + UNREAD))
+    assert "could not determine the znode" in refusal(alone(unit, unread(ModelHost(), unit)))
+    assert FORMER in refusal(alone(unit, unread(stopped(unit, FORMER), unit)))
+    assert not refusal(alone(unit, unread(stopped(unit, desired(unit)), unit)))
 
 
 @pytest.mark.parametrize(
     ("state", "message"),
-    [(running("marathon", FORMER), "none of its apps"), (stopped("marathon", SITE.marathon_zk) + UNREAD, "determine")],
+    [
+        (running("marathon", FORMER), "none of its apps"),
+        (unread(stopped("marathon", SITE.marathon_zk), "marathon"), "determine"),
+    ],
     ids=["another", "unknown"],
 )
-def test_marathon_is_restarted_only_on_the_znode_of_its_process(state: str, message: str) -> None:
+def test_marathon_is_restarted_only_on_the_znode_of_its_process(state: ModelHost, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
-        marathon.service(SITE, NODE).plan(ACTIVE + state, frozenset({f"{marathon.CONF}/zk"}))
+        state.plan(marathon.service(SITE, NODE), f"{marathon.CONF}/zk")
 
 
 # the cluster
@@ -209,7 +213,7 @@ def test_one_stray_slave_does_not_hold_up_those_on_the_right_znode(cluster: Clus
     ids=["runs", "silent", "stopped"],
 )
 def test_mesos_moves_only_if_all_its_daemons_are_known_to_be_stopped(
-    cluster: Cluster, slave: str | None, message: str
+    cluster: Cluster, slave: ModelHost | None, message: str
 ) -> None:
     hosts = cluster({MASTER: [stopped(MASTER, FORMER)] * 3, SLAVE: [slave]}, FORMER)
     for text in (of_first(hosts, MASTER, mesos_slave=SOURCES[SLAVE]), refusal(connection_steps(hosts))):
@@ -217,7 +221,7 @@ def test_mesos_moves_only_if_all_its_daemons_are_known_to_be_stopped(
 
 
 def test_the_shared_file_stays_while_marathon_runs_on_it(cluster: Cluster) -> None:
-    state = running("marathon", SITE.marathon_zk).replace(SITE.mesos_zk, FORMER)
+    state = start(write_flags(ModelHost(), marathon.CONF, {"master": FORMER, "zk": SITE.marathon_zk}), "marathon")
     assert f"--master={FORMER}" in refusal(connection_steps(cluster({"marathon": [state]}, FORMER)))
 
 
@@ -232,7 +236,7 @@ def test_the_url_of_the_package_is_no_former_znode(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("first", [NEW, stopped("marathon", FORMER)], ids=["new", "former"])
-def test_a_stopped_marathon_does_not_leave_its_state(cluster: Cluster, first: str) -> None:
+def test_a_stopped_marathon_does_not_leave_its_state(cluster: Cluster, first: ModelHost) -> None:
     message = of_first(cluster({"marathon": [first, stopped("marathon", FORMER)]}), "marathon")
     assert f"is configured with --zk={FORMER}" in message
 
@@ -247,14 +251,15 @@ def test_zookeeper_decides_about_the_fallback_of_marathon(
 ) -> None:
     exists = Mock(side_effect=NotReady("no member listens") if existing is None else existing.__contains__)
     monkeypatch.setattr(znodes, "session_of", lambda _: nullcontext(Mock(exists=exists)))
-    state = f"{NEW}given=master {SITE.mesos_zk}\nlaunch_url={ENSEMBLE}/a/mesos\n"
-    assert bool(of_first(cluster({"marathon": [state + INSTALLED]}), "marathon")) is is_refused
+    state = write_flags(ModelHost(), marathon.CONF, {"master": SITE.mesos_zk}).write(ZK_FILE, f"{ENSEMBLE}/a/mesos\n")
+    installed = install_marathon(ModelHost(files=dict(state.files)))
+    assert bool(of_first(cluster({"marathon": [installed]}), "marathon")) is is_refused
     assert bool(of_first(cluster({"marathon": [state]}), "marathon")) is (is_refused and existing is not None)
 
 
 @pytest.mark.parametrize(("url", "is_refused"), [("zk://192.0.2.1:2181/mesos", True), (SHIPPED, False)])
 def test_the_fallback_of_marathon_on_another_ensemble(cluster: Cluster, url: str, is_refused: bool) -> None:
-    hosts = cluster({"marathon": [f"{NEW}{INSTALLED}launch_url={url}\n"]})
+    hosts = cluster({"marathon": [install_marathon(ModelHost()).write(ZK_FILE, f"{url}\n")]})
     assert bool(of_first(hosts, "marathon")) is is_refused
 
 
@@ -270,15 +275,15 @@ def test_no_instance_starts_beside_those_that_elect_elsewhere() -> None:
 # flags that exclude each other
 
 
-def with_flag(unit: str, place: str, name: str) -> str:
-    """The output of the probe for a stopped daemon that has the flag `name` in a place."""
-    variable, path = f"MESOS_{name.upper()}", f"/usr/lib/systemd/system/{unit}.service"
+def with_flag(unit: str, place: str, name: str) -> ModelHost:
+    """A host with a stopped daemon that has the flag `name` in a place."""
+    variable = f"MESOS_{name.upper()}"
     if place == "file":
-        return f"{NEW}given={name} x\n"
+        return write_flags(ModelHost(), f"/etc/{unit}", {name: "x"})
     if place == "variable":
-        return f"{NEW}assigned=/etc/default/mesos {variable}\nvariable=/etc/default/mesos {variable} x\nsourced=yes\n"
-    text = f"[Service]\nEnvironment={variable}=x\nExecStart=/usr/bin/mesos-init-wrapper x\n"
-    return f"{NEW}launch_fragment={path}\nlaunch_file=1 {encoded(text)} {path}\n"
+        return write_variables(ModelHost(), "/etc/default/mesos", {variable: "x"})
+    lines = f"Environment={variable}=x", "ExecStart=/usr/bin/mesos-init-wrapper x"
+    return write_unit(ModelHost(), unit, *lines, package="mesos")
 
 
 @pytest.mark.parametrize("unit", [MASTER, SLAVE])
@@ -287,7 +292,7 @@ def test_no_flag_is_written_beside_one_that_excludes_it(unit: str, place: str) -
     discovering = with_flag(unit, place, "ip_discovery_command")
     written = desired_flags(alone(unit, discovering), SOURCES[unit])
     assert ("ip" in written, "hostname" in written) == (False, True)
-    both = refusal(alone(unit, f"{discovering}given=ip {NODE.address}\n"))
+    both = refusal(alone(unit, write_flags(discovering, f"/etc/{unit}", {"ip": NODE.address})))
     assert both.startswith(f"/etc/{unit}/ip: {unit} does not start with both --ip and --ip_discovery_command")
     assert "--master_detector" in refusal(alone(unit, with_flag(unit, place, "master_detector")))
 
@@ -298,6 +303,6 @@ def test_other_flags_about_the_address_exclude_nothing(name: str) -> None:
 
 
 def test_ip_replaces_a_command_that_only_the_process_has() -> None:
-    state = running(MASTER, SITE.mesos_zk) + "runs=--ip_discovery_command=x\n"
+    state = running(MASTER, SITE.mesos_zk, "", "--ip_discovery_command=x")
     assert "ip" in desired_flags(alone(MASTER, state), SOURCES[MASTER])
-    assert Flags.read(SOURCES[MASTER], state).lost() == ["--ip_discovery_command=x"]
+    assert Flags.read(SOURCES[MASTER], state.facts()).lost() == ["--ip_discovery_command=x"]

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from fake_marathon import FakeMarathon, marathon_site, site_of
+from local_host import PRESENT, LocalHost, write_program
 from loopback import Loopback, answer
 from marathon_answers import VERSION, in_11, task
 
@@ -315,17 +315,17 @@ def test_a_real_log_reveals_its_failure_and_no_other(log: str, failures: list[st
 @pytest.mark.parametrize(
     ("log", "stalled"), [("standby-stalled", True), ("leader-rejoins", False), ("start-standby", False)]
 )
-def test_the_journal_shows_a_stalled_standby(log: str, stalled: bool) -> None:
-    programs = (
-        'systemctl() { [ "$1" != show ] || echo "ExecMainStartTimestamp=Sun 2026-12-27 05:16:11 UTC"; }\n'
-        'journalctl() { [ "$6" = "2026-12-27 05:16:11" ] && cat; }\n'
+def test_the_journal_shows_a_stalled_standby(tmp_path: Path, log: str, stalled: bool) -> None:
+    unit = "LoadState=loaded\nActiveState=active\nExecMainStartTimestamp=Sun 2026-12-27 05:16:11 UTC"
+    write_program(tmp_path, "systemctl", f"echo '{unit}'")
+    write_program(
+        tmp_path, "journalctl", f'[ "$6" = "2026-12-27 05:16:11" ] && cat "{RECORDED}/logs/{log}.log" || exit 2'
     )
-    journal = (RECORDED / "logs" / f"{log}.log").read_text()
-    probed = subprocess.run(
-        ["sh", "-c", programs + stalls.PROBE], input=journal, text=True, capture_output=True, check=True
-    )
-    assert "election=" in probed.stdout
-    assert stalls.is_stalled(probed.stdout) is stalled
+    host = LocalHost(PRESENT[-1], tmp_path / "state", environment={"PATH": f"{tmp_path}:/usr/bin:/bin"})
+    assert stalls.is_stalled(host.facts()) is stalled
+    write_program(tmp_path, "journalctl", "echo 'Failed to open journal' >&2; exit 1")
+    with pytest.raises(StepFailed, match="Failed to open journal"):
+        stalls.is_stalled(host.facts())
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,11 @@ from dataclasses import replace
 
 import pytest
 from mesos_site import site
+from model_daemons import install_marathon, start
+from model_host import ModelHost
 
 from runbook.errors import ParameterError, StepFailed
+from runbook.facts.logs import LogLines, MatchingLines
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import ConfiguredDaemon
 from runbook.services.marathon import steps
@@ -98,6 +101,15 @@ def test_it_is_restarted_when_any_of_its_files_is_newer() -> None:
     service = steps.service(given, given.hosts[0])
     assert set(service.restart_if_newer) == {CONF, *files(given)}
     assert (service.name, service.enabled, service.gate) == ("marathon", True, None)
+
+
+def test_it_is_restarted_when_its_library_was_replaced() -> None:
+    given = marathon_site()
+    service = steps.service(given, given.hosts[0])
+    host = start(install_marathon(ModelHost(), {"master": given.mesos_zk, "zk": given.marathon_zk}), "marathon")
+    assert host.plan(service) is None
+    host.given[MatchingLines] = LogLines(("7f00-7f01 r-xp 00000000 fd:00 12 /usr/lib/libmesos-0.28.1.so (deleted)",))
+    assert "older than libmesos" in host.plan(service).diff
 
 
 def test_the_restart_for_a_stall_activates_nothing_else(monkeypatch: pytest.MonkeyPatch) -> None:
