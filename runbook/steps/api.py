@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -28,8 +28,9 @@ from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.diff import masked_diff
 from runbook.remote.engine.step import Change
 from runbook.remote.engine.targets import NOT_SELECTED
-from runbook.remote.gates.approval import ROUNDS, Approval, unsteady
+from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateRequest, diff_hashes
+from runbook.remote.gates.rounds import cleared
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.rollout.resuming.scope import Scope
@@ -186,18 +187,19 @@ def _requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]
     ]
 
 
-@contextmanager
 def _cleared(
     step: ApiStep[Client, State],
     client: Client,
     change: Change | None,
     approval: Approval,
     exclusive: Callable[[], AbstractContextManager[object]],
-) -> Iterator[Change | None]:
-    """Yield, inside `exclusive`, the change that is current, approved, and whose preconditions hold; or None.
+) -> AbstractContextManager[Change | None]:
+    """Give, inside `exclusive`, the change that is current, approved, and whose preconditions hold; or None.
 
     Every wait, at a gate or for a precondition, is followed by a new plan. Raises _Refused and StepFailed.
     """
+    if change is None:
+        return nullcontext()
     approved: dict[str, Change] = {}  # by the hash of the plan
 
     def unapproved(change: Change) -> list[GateRequest]:
@@ -216,11 +218,8 @@ def _cleared(
         except CheckFailed as error:
             raise _Refused(error, f"not changed: {error.message}") from None
 
-    outdated = False
-    for _ in range(ROUNDS):
-        if change is None:
-            yield None
-            return
+    def ask() -> None:
+        assert change is not None  # nothing delays a plan without a change
         if requests := unapproved(change):
             hold_at_once(change)
         for request in requests:
@@ -229,11 +228,14 @@ def _cleared(
             except GateRefused as error:
                 raise _Refused(error, f"gate '{request.name}' was not approved") from None
             approved[request.plan] = change
-        with exclusive():
-            if outdated or change.gates:
-                change = step.plan(step.read(client))
-            if change is None or (not unapproved(change) and hold_at_once(change)):
-                yield change
-                return
-        outdated = True
-    raise unsteady(step.label)
+
+    def plan(delay: str) -> Change | None:
+        nonlocal change
+        if delay or (change and change.gates):
+            change = step.plan(step.read(client))
+        return change
+
+    def is_outdated(change: Change | None) -> bool:
+        return change is not None and (bool(unapproved(change)) or not hold_at_once(change))
+
+    return cleared(plan, {"approval or wait": is_outdated}, lambda: step.label, before=ask, exclusive=exclusive)

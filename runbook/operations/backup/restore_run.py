@@ -13,8 +13,8 @@ from runbook.operations.backup.undo import Plans, Undo
 from runbook.operations.operation import Operation
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.gates.approval import ROUNDS, unsteady
 from runbook.remote.gates.request import GateRequest
+from runbook.remote.gates.rounds import ROUNDS, cleared
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.store import Backup
@@ -93,18 +93,21 @@ class RestoreRun:
 
         Whatever takes time, be it a wait, an answer or a copy, is followed by new plans. `why` ends their announcement.
         """
-        for _ in range(2 * ROUNDS):
+
+        def plan(delay: str) -> Plans:
             self._coming = frozenset()
-            plans = {part: self._plan(part, why) for part in parts}
-            if not require(item for part in parts for item in self._conditions(part, plans[part], parts)):
-                why = " again, for changes during the wait"
-            elif self._ask(plans):
-                why = " again, for changes during the approval"
-            elif self.undo.save(plans, self.operation.directory.name):
-                why = " again, for changes during the saving"
-            else:
-                return plans
-        raise unsteady(", ".join(part.name for part in parts))
+            reason = f" again, for changes during the {delay}" if delay else why
+            return {part: self._plan(part, reason) for part in parts}
+
+        def has_waited(plans: Plans) -> bool:
+            return not require(item for part in parts for item in self._conditions(part, plans[part], parts))
+
+        def has_saved(plans: Plans) -> bool:
+            return self.undo.save(plans, self.operation.directory.name)
+
+        delays = {"wait": has_waited, "approval": self._ask, "saving": has_saved}
+        with cleared(plan, delays, lambda: ", ".join(part.name for part in parts), rounds=2 * ROUNDS) as plans:
+            return plans
 
     def _plan(self, part: RestorablePart, why: str = "") -> RestorePlan:
         announce(f"compare {part.name}{why}")

@@ -17,8 +17,9 @@ from runbook.remote.checks import Precondition, require
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.engine.targets import Targets
-from runbook.remote.gates.approval import ROUNDS, Approval, unsteady
+from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import STEP_COLUMNS, DiffHashes, GateRequest, diff_hashes
+from runbook.remote.gates.rounds import ROUNDS, unsteady
 from runbook.remote.ssh.relay import relay
 from runbook.remote.ssh.state_directory import Upload
 

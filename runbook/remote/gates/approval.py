@@ -12,11 +12,12 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, TypeVar
 
-from runbook.errors import GateRefused, SigningError, StepFailed
+from runbook.errors import GateRefused, SigningError
 from runbook.events import emit, emit_progress
 from runbook.interactive import is_interactive, operator
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
+from runbook.remote.gates.rounds import cleared
 from runbook.remote.modes import Mode
 from runbook.site import GATES, ApprovalParameters, Site
 
@@ -25,8 +26,6 @@ if TYPE_CHECKING:
 
 BUTTON_DEADLINE = 600.0
 """Seconds to wait for the press of a button."""
-ROUNDS = 5
-"""How often a change is planned again before its plan counts as unsteady."""
 WITHOUT_OUTAGE = frozenset({"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "overwrite-tags"})
 """The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
 
@@ -135,18 +134,21 @@ class Approval:
         plan mode the gates are only recorded. Raises GateRefused, and StepFailed if the plan keeps changing.
         """
         approved: set[str] = set()
-        for _ in range(ROUNDS):
-            current = plan()
+        unapproved: list[GateRequest] = []
+
+        def has_asked(current: Plan) -> bool:
+            nonlocal unapproved
             unapproved = [request for request in requests(current) if not request.consequences <= approved]
             for request in unapproved:
                 if mode is Mode.PLAN:
                     self.expect(request)
                 elif mode is Mode.APPLY:
                     self.require(request)
-                    approved |= request.consequences
-            if mode is not Mode.APPLY or not unapproved:
-                return current
-        raise unsteady(unapproved[0].question)
+                    approved.update(request.consequences)
+            return mode is Mode.APPLY and bool(unapproved)
+
+        with cleared(lambda _: plan(), {"approval": has_asked}, lambda: unapproved[0].question) as current:
+            return current
 
     def _answer(self, request: GateRequest) -> GateAnswer:
         if self.yes and not self.require_reason:
@@ -217,14 +219,6 @@ class Approval:
 def _covered(request: GateRequest) -> dict[str, list[str]]:
     _, *covered = request.gates
     return {"covers": covered} if covered else {}
-
-
-def unsteady(subject: str) -> StepFailed:
-    """Return the error for a change whose plan or preconditions differed in each of `ROUNDS` rounds."""
-    return StepFailed(
-        f"{subject}: the state changed {ROUNDS} times between the plan and the change; the change was not made",
-        "wait until the cluster is steady, for instance until no task is restarting, then run it again",
-    )
 
 
 def mismatch(approval: ApprovalParameters, request: GateRequest, today: date | None = None) -> str | None:

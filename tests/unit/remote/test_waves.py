@@ -17,9 +17,10 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import unified_diff
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.engine.targets import Targets
-from runbook.remote.gates.approval import ROUNDS, Approval
+from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.request import GateAnswer, GateRequest
+from runbook.remote.gates.rounds import ROUNDS
 from runbook.remote.modes import Mode, Status
 from runbook.steps import api
 from tests.unit.steps.test_api_step import Service, Value

@@ -17,7 +17,7 @@ from runbook.operations.backup.database.saving import DatabaseSaver, described, 
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.checks import CheckOutcome, Precondition, unmet
-from runbook.remote.gates.approval import ROUNDS
+from runbook.remote.gates.rounds import ROUNDS
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.mysql.catalog import ReferringKey, list_items, referring_keys, table_sizes
