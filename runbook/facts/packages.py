@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
@@ -16,6 +16,7 @@ from runbook.facts.host import HostFacts
 
 _RPM = "rpm"
 _NOT_INSTALLED = re.compile(r"(?m)^package (\S+) is not installed$")
+_UNPROVIDED = re.compile(r"(?m)^no package provides |is not owned by any package$|^error: file .*: No such file")
 
 # `rpm -V` prints nine columns for a file, or `missing`. A letter after them marks the kind of the file.
 _VERIFIED = re.compile(r"(?m)^(missing|[.?SM5DLUGTP]{8,9})\s+(?:([cdglr])\s+)?(/.*?)(?:\s\(.*\))?$")
@@ -87,6 +88,68 @@ class ProvidedVersions(Fact[frozenset[str]]):
 
 
 @dataclass(frozen=True)
+class PackageBuild:
+    """An installed package in detail. `digest` is that of its header. `requires`: the names of capabilities."""
+
+    name: str
+    version: str
+    arch: str
+    digest: str
+    build_host: str
+    requires: tuple[str, ...] = field(default=(), repr=False)
+
+
+@dataclass(frozen=True)
+class Providers(SingleFact[frozenset[PackageBuild]]):
+    """The installed packages that provide any of some capabilities: names of packages, paths, libraries and others."""
+
+    capabilities: tuple[str, ...]
+
+    program = _RPM
+    script = (
+        r"exec rpm -q --qf '%{NAME}\t%{VERSION}-%{RELEASE}\t%{ARCH}\t%{SHA1HEADER}\t%{BUILDHOST}[\t%{REQUIRENAME}]\n' "
+        '--whatprovides "$@"'
+    )
+    statuses = tuple(range(256))  # it counts the capabilities without a provider
+    seconds = 120
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return self.capabilities
+
+    def read(self, fetched: Fetched) -> frozenset[PackageBuild] | Unknown:
+        if not fetched.out and not fetched.err:
+            return Unknown("rpm lists no package")
+        rows = [line.split("\t") for line in fetched.out.splitlines() if "\t" in line]
+        unprovided = _UNPROVIDED.findall(f"{fetched.out}\n{fetched.err}")
+        is_complete = len(rows) + len(unprovided) >= len(self.capabilities)
+        if is_broken(fetched) or not is_complete or (fetched.status and not unprovided):
+            return fetched.failure(_RPM)
+        return frozenset(
+            PackageBuild(name, version, arch, digest, build_host, tuple(requires))
+            for name, version, arch, digest, build_host, *requires in rows
+        )
+
+
+@dataclass(frozen=True)
+class PackageHeader(SingleFact[bytes]):
+    """The header of the file from which a package was installed, without its magic."""
+
+    name: str
+
+    program = _RPM
+    script = r'''exec rpm -q --qf '%{HEADERIMMUTABLE}\n' "$1"'''
+    statuses = (0, 1)
+
+    def read(self, fetched: Fetched) -> bytes | Missing | Unknown:
+        if _NOT_INSTALLED.search(fetched.out) and not is_broken(fetched):
+            return Missing()
+        if fetched.status or is_broken(fetched) or not fetched.out.strip():
+            return fetched.failure(_RPM)
+        return bytes.fromhex(fetched.out)
+
+
+@dataclass(frozen=True)
 class OwningPackage(SingleFact[str]):
     """The name of the package that contains a path. Missing if none does."""
 
@@ -134,6 +197,9 @@ class ChangedFile:
     flags: str
     kind: str
     path: str
+
+    def __str__(self) -> str:
+        return f"{self.flags:8}  {self.kind:1} {self.path}"  # as rpm prints it
 
 
 @dataclass(frozen=True)

@@ -6,17 +6,23 @@ Sources: rpm(8) of 4.11; `docker inspect` of 1.11.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from runbook.concurrency import run_concurrently
+from runbook.errors import RunbookError, StepFailed
+from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.containers import running_containers
+from runbook.facts.files import PathStatus, RealPath
+from runbook.facts.images import InspectedImage
+from runbook.facts.packages import PackageBuild, Providers
+from runbook.facts.system import ProgramPath
 from runbook.operations.backup.software.rebuilding import REBUILT
 from runbook.remote.hosts import Hosts
-from runbook.remote.probes import values
-from runbook.remote.ssh.shell import facts, quote
+from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.site import HostParameters, Site
 from runbook.site.roles import ROLES
-from runbook.steps.images import ASK_DOCKER, familiar
+from runbook.steps.images import familiar
 
 JAVA = "java"
 """The key of Java among the names of packages."""
@@ -27,70 +33,6 @@ MINIMAL = (
     *("kernel", "selinux-policy-targeted", "policycoreutils"),
 )
 """What a minimal CentOS 7 has. These and their dependencies are not saved: /etc/shadow belongs to one of them."""
-
-# rpm resolves; `closure` repeats its question until no further package appears, and passes over those in `minimal`.
-_PACKAGES = r"""
-set -f; export LC_ALL=C
-full='%{NAME}-%{VERSION}-%{RELEASE}.%{ARCH}\n'
-rpm -q rpm >/dev/null 2>&1 || [ -n "$(rpm -qa | head -n 1)" ] || { echo 'rpm lists no package' >&2; exit 1; }
-providers() { rpm -q --qf "$full" --whatprovides "$@" 2>/dev/null | sort -u; }
-closure() {
-  all=' '
-  while [ $# -gt 0 ]; do
-    all="$all$* "; new=
-    required=$(rpm -q --qf '[%{REQUIRENAME}\n]' "$@" | grep -v -e '^rpmlib(' -e '^(' | sort -u)
-    answer=$(printf '%s\n' "$required" | xargs -r -d '\n' rpm -q --qf "$full" --whatprovides 2>/dev/null | sort -u)
-    for package in $(printf '%s\n' "$answer" | grep -v ' '); do
-      case "$all$minimal" in (*" $package "*) ;; (*) new="$new $package";; esac
-    done
-    # shellcheck disable=SC2086
-    set -- $new
-  done
-}
-report() {
-  key=$1; shift; [ $# -gt 0 ] || return 0
-  closure "$@"; echo "needs=$key$all"
-  # shellcheck disable=SC2086
-  rpm -q --qf 'package=%{NAME} %{VERSION}-%{RELEASE} %{ARCH} %{SHA1HEADER} %{BUILDHOST}\n' $all
-}
-# shellcheck disable=SC2046
-of_package() { report "$1" $(rpm -q --qf "$full" "$1" | grep -v ' '); }
-minimal=
-# shellcheck disable=SC2046,SC2086
-closure $(providers $basics | grep -v ' '); minimal=$all
-"""
-
-_JAVA = r"""
-java=$(command -v java) && java=$(readlink -f "$java")
-echo "java=$java"
-owners=$(rpm -qf --qf "$full" "${java:-/usr/bin/java}" 2>/dev/null | grep -v ' ')
-[ -n "$owners" ] || owners=$(providers java-headless jre-headless jre | grep -v ' ')
-[ -n "$owners" ] || echo "lacks=Java, which belongs to no package (${java:-it is not in PATH})"
-for owner in $owners; do
-  case $minimal in (*" $owner "*) continue;; esac
-  report java "$owner"; break
-done
-"""
-
-_ZOOKEEPER = r"""
-set +f
-[ ! -f "$home/bin/zkServer.sh" ] || echo zookeeper=unknown
-for jar in "$home"/zookeeper-[0-9]*.jar "$home"/lib/zookeeper-[0-9]*.jar; do
-  [ ! -e "$jar" ] || { jar=${jar##*/zookeeper-}; echo "zookeeper=${jar%.jar}"; }
-done
-"""
-
-# A container may end between two commands. A name may have moved to another image since its container was started.
-_IMAGES = r"""
-running=$(timeout 30 docker ps -q) || exit 1
-image_of() { timeout 30 docker inspect --type image -f '{{.Id}}' "$1" 2>/dev/null; }
-for container in $running; do
-  timeout 30 docker inspect --type container -f '{{.Image}} {{.Config.Image}}' "$container" 2>/dev/null
-done | sort -u | while read -r id name; do
-  [ -z "$id" ] || if [ "$(image_of "$name")" = "$id" ]; then echo "image=$id $name"; else echo "image=$id"; fi
-done
-for name in "$@"; do if id=$(image_of "$name"); then echo "image=$id $name"; fi; done
-"""
 
 
 @dataclass(frozen=True, order=True)
@@ -104,10 +46,9 @@ class InstalledPackage:
     rebuilt: bool = False
 
     @classmethod
-    def of(cls, line: str) -> InstalledPackage:
-        """Parse the fields, of which the last is the build host."""
-        name, version, arch, build, *built_on = line.split()
-        return cls(name, version, arch, build, built_on == [REBUILT])
+    def of(cls, build: PackageBuild) -> InstalledPackage:
+        """Return what a backup notes of a package."""
+        return cls(build.name, build.version, build.arch, build.digest, build.build_host == REBUILT)
 
     def __str__(self) -> str:
         return f"{self.name}-{self.version}.{self.arch}"
@@ -131,9 +72,8 @@ class UsedImage:
     tag: str
 
     @classmethod
-    def of(cls, line: str) -> UsedImage:
-        """Parse the id, and the name by which the image was started."""
-        identity, _, name = line.partition(" ")
+    def of(cls, identity: str, name: str) -> UsedImage:
+        """Return the image with this id, which was started by `name`."""
         if not name or "@" in name or identity.removeprefix("sha256:").startswith(name.removeprefix("sha256:")):
             return cls(identity, "")
         return cls(identity, familiar(name if ":" in name.rpartition("/")[2] else f"{name}:latest"))
@@ -171,22 +111,40 @@ class HostSoftware:
     has_java: bool = False
 
     @classmethod
-    def read(cls, site: Site, host: HostParameters, output: str) -> HostSoftware:
-        """Parse the output of `question`."""
-        packages = {str(package): package for package in map(InstalledPackage.of, values(output, "package"))}
+    def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
+        """Read a host. Raises StepFailed if rpm or the file system fails; for Docker see `failure`."""
+        minimal = _with_dependencies(facts, _providers(facts, MINIMAL))
+        if not minimal:
+            raise StepFailed("rpm lists no package")
+        names = packages_of(site, host)
+        installed = _providers(facts, names)
+        roots = {name: [build for build in installed if build.name == name] for name in names}
+        lacks = []
+        java = ""
+        if any("java" in ROLES[role].tools for role in host.roles):
+            java, owners = _java(facts)
+            roots[JAVA] = [owner for owner in owners if owner not in minimal][:1]
+            if not owners:
+                lacks.append(f"Java, which belongs to no package ({java or 'it is not in PATH'})")
         needs = {
-            key: tuple(map(packages.__getitem__, names)) for key, *names in map(str.split, values(output, "needs"))
+            key: tuple(map(InstalledPackage.of, _with_dependencies(facts, builds, minimal)))
+            for key, builds in roots.items()
+            if builds
         }
-        zookeeper = ("", *values(output, "zookeeper"))[-1]
-        lacks = [*values(output, "lacks")]
-        lacks += [f"package {name}, which is not installed" for name in packages_of(site, host) if name not in needs]
+        lacks += [f"package {name}, which is not installed" for name in names if name not in needs]
+        zookeeper = _zookeeper(facts, site.zookeeper.home) if "zookeeper" in host.roles else ""
         if "zookeeper" in host.roles and zookeeper in ("", "unknown"):
             file = "jar" if zookeeper else "zkServer.sh"
             lacks.append(f"ZooKeeper's {file}, which is not in its directory {site.zookeeper.home}")
-        silent = facts(output).get("silent") if site.docker.package in needs else None
-        images = frozenset(map(UsedImage.of, values(output, "image")))
-        failure = f"Docker does not answer: {silent}" if silent else ""
-        return cls(needs, zookeeper, images, tuple(lacks), failure, any(values(output, "java")))
+        images: frozenset[UsedImage] = frozenset()
+        failure = ""
+        try:
+            if "docker" in host.roles:
+                images = _images(facts, [image.tag for image in site.images.values()])
+        except FactUnknown as error:
+            if site.docker.package in needs:
+                failure = f"Docker does not answer: {error.cause}"
+        return cls(needs, zookeeper, images, tuple(lacks), failure, bool(java))
 
     @property
     def packages(self) -> frozenset[InstalledPackage]:
@@ -199,29 +157,65 @@ def packages_of(site: Site, host: HostParameters) -> list[str]:
     return sorted({site.value(field) for role in host.roles if (field := ROLES[role].package)})
 
 
-def question(site: Site, host: HostParameters) -> str:
-    """Return the sh text whose output `HostSoftware.read` reads. It changes nothing."""
+def _providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuild]:
+    """Return the installed packages that provide any of the capabilities, sorted."""
+    # rpm itself provides `rpmlib(…)`, and cannot be asked for a condition in brackets.
+    names = sorted({name for name in capabilities if not name.startswith(("rpmlib(", "("))})
+    if not names:
+        return []
+    return sorted(host.need(Providers(tuple(names))), key=lambda build: str(InstalledPackage.of(build)))
 
-    def pieces() -> Iterator[str]:
-        yield f"basics={quote(' '.join(MINIMAL))}{_PACKAGES}"
-        yield from (f"of_package {quote(name)}\n" for name in packages_of(site, host))
-        if any("java" in ROLES[role].tools for role in host.roles):
-            yield _JAVA
-        if "zookeeper" in host.roles:
-            yield f"home={quote(site.zookeeper.home)}{_ZOOKEEPER}"
-        if "docker" in host.roles:
-            yield f"{ASK_DOCKER}set -- {' '.join(quote(image.tag) for image in site.images.values())}{_IMAGES}"
 
-    return "".join(pieces())
+def _with_dependencies(
+    host: HostFacts, packages: list[PackageBuild], skipped: Collection[PackageBuild] = ()
+) -> list[PackageBuild]:
+    """Return the packages, followed by all that they require. The search does not pass through `skipped`."""
+    known: list[PackageBuild] = []
+    while packages:
+        known += packages
+        providers = _providers(host, (name for package in packages for name in package.requires))
+        packages = [package for package in providers if package not in known and package not in skipped]
+    return known
+
+
+def _java(host: HostFacts) -> tuple[str, list[PackageBuild]]:
+    """Return the real path of the `java` in PATH, or nothing; and the packages that may have brought a Java."""
+    link = host.value(ProgramPath("java"))
+    path = host.need(RealPath(link)) if link else ""
+    owners = _providers(host, [path or "/usr/bin/java"])
+    return path, owners or _providers(host, ["java-headless", "jre-headless", "jre"])
+
+
+def _zookeeper(host: HostFacts, home: str) -> str:
+    if version := zookeeper_jar_version(host, home):
+        return version
+    return "unknown" if host.value(PathStatus(f"{home}/bin/zkServer.sh")) else ""
+
+
+def _images(host: HostFacts, tags: Collection[str]) -> frozenset[UsedImage]:
+    """Return the images of the running containers, and those with these tags. Raises FactUnknown."""
+    containers = running_containers(host)
+    if containers is None:
+        raise FactUnknown("Docker", "it is not installed")
+    started = {(item.image_id, item.inspected["Config"]["Image"]) for item in host.existing(containers.values())}
+    names = {*tags, *(name for _, name in started)}
+    host.load(map(InspectedImage, names))
+    ids = {name: image.id for name in names if (image := host.value(InspectedImage(name)))}
+    images = {UsedImage.of(ids[tag], tag) for tag in tags if tag in ids}
+    # A name may have moved to another image since its container was started.
+    images.update(UsedImage.of(identity, name if ids.get(name) == identity else "") for identity, name in started)
+    return frozenset(images)
 
 
 def ask(hosts: Hosts) -> dict[str, HostSoftware]:
     """Ask all hosts at once, and return their software by name. Errors are not raised: see `failure`."""
 
     def ask_one(host: HostParameters) -> HostSoftware:
-        output = hosts.only(host.name).run(question(hosts.site, host), deadline=300)[host.name]
-        if not output.ok:
-            return HostSoftware({}, failure=output.failure())
-        return HostSoftware.read(hosts.site, host, output.stdout)
+        try:
+            return HostSoftware.read(hosts.site, host, hosts.reading(host.name))
+        except FactUnknown as error:
+            return HostSoftware({}, failure=error.cause)
+        except RunbookError as error:
+            return HostSoftware({}, failure=error.message)
 
     return dict(zip((host.name for host in hosts), run_concurrently(ask_one, hosts), strict=True))

@@ -9,22 +9,25 @@ import os
 import tarfile
 import tempfile
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
-from itertools import chain, pairwise
+from itertools import chain
 from pathlib import Path
 from typing import IO
 
 from runbook.errors import StepFailed
 from runbook.events import emit
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.files import FileDigest, PathStatus
+from runbook.facts.packages import ChangedFile, ChangedFiles, PackageHeader
 from runbook.hashing import file_sha256, sha256
 from runbook.operations.backup.software.harvest import ASKED, Harvest, files_in
 from runbook.operations.backup.software.inventory import InstalledPackage
 from runbook.operations.backup.software.parsing import parse_package
 from runbook.operations.backup.software.rebuilding import Rebuild, build_of
 from runbook.paths import open_regular
-from runbook.remote.hosts import Hosts, Output
-from runbook.remote.probes import values
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.remote.ssh.streams import CHUNK, read_stream
@@ -43,6 +46,7 @@ The part `configuration` has them, and a rollout writes what the programs need.
 """
 
 # Only the installed build is taken, with intact digests. yum downloads, and installs nothing.
+# yum 3 does not copy from a `file://` repository, and saves each transaction that it does not run in TMPDIR.
 _ORIGINALS = r"""
 found=$(mktemp -d -p /var/tmp) || exit 1
 trap 'rm -rf "$found"' EXIT
@@ -62,21 +66,17 @@ find /root -maxdepth 2 -type f -name '*.rpm' 2>/dev/null | take
 set --
 for pair in $wanted; do [ -e "$found/builds/${pair%%=*}" ] || set -- "$@" "${pair#*=}"; done
 if [ $# -gt 0 ]; then
-  timeout -k 10 240 yum -y -q --setopt='*.skip_if_unavailable=1' --setopt=timeout=10 --setopt=retries=1 \
-    --downloadonly --downloaddir="$found/downloads" reinstall "$@" >/dev/null 2>&1 </dev/null
+  run_yum() {
+    LC_ALL=C TMPDIR=$found timeout -k 10 240 \
+      yum --setopt='*.skip_if_unavailable=1' --setopt=timeout=10 --setopt=retries=1 "$@" 2>/dev/null </dev/null
+  }
+  run_yum -y -q --downloadonly --downloaddir="$found/downloads" reinstall "$@" >/dev/null
   beat; find "$found/downloads" -type f -name '*.rpm' | take
+  run_yum -C -v repolist | grep '^Repo-baseurl' | grep -o 'file://[^ ,]*' | while IFS= read -r url; do
+    for package; do find -H "${url#file://}" -name "$package.rpm" 2>/dev/null; done | take
+  done
 fi
 tar -chf - --hard-dereference -C "$found/builds" .
-"""
-
-_STATE = r"""
-export LC_ALL=C
-header=$(rpm -q --qf '%{HEADERIMMUTABLE}' "$package") || { echo "$header" >&2; exit 1; }
-echo "header=$header"
-rpm -V --nodeps --noscripts "$package" 2>&1 | while IFS= read -r line; do
-  echo "verify=$line"
-  [ ! -f "/${line#*/}" ] || echo "content=$(sha256sum < "/${line#*/}")"
-done
 """
 
 _FILES = r"""
@@ -92,11 +92,6 @@ def originals_script(packages: Collection[InstalledPackage]) -> str:
     """Return the sh text that prints a tar archive of the original files that a host can get, named by their builds."""
     wanted = "".join(f" {package.build}={package}" for package in sorted(packages))
     return f"wanted={quote(wanted)}; artifacts={quote(state_path('artifacts'))}{_ORIGINALS}"
-
-
-def state_script(package: InstalledPackage) -> str:
-    """Return the sh text that prints the header of a package, and how its files differ from it."""
-    return f"package={quote(str(package))}{_STATE}"
 
 
 def files_script(paths: Collection[str]) -> str:
@@ -147,35 +142,55 @@ def _build_in(path: Path, digest: str) -> str | None:
         return None
 
 
-def identity_of(state: str) -> str:
-    """Return a digest of the output of `state_script`, without the contents of `OMITTED`.
+@dataclass(frozen=True)
+class PackageState:
+    """The header of an installed package, and each file that differs from it, with its SHA-256 if it is regular."""
 
-    The manifest is not encrypted, and would let its reader test guesses of a password in them.
-    """
+    header: bytes = field(repr=False)
+    changed: Mapping[ChangedFile, str] = field(repr=False)
 
-    def is_omitted(line: str) -> bool:
-        return any(fnmatchcase(line, f"verify=* {pattern}") for pattern in OMITTED)
+    @classmethod
+    def read(cls, package: InstalledPackage, host: HostFacts) -> PackageState:
+        """Read a package on a host. Raises FactUnknown."""
+        header, changed = host.need(PackageHeader(str(package))), host.need(ChangedFiles(str(package)))
+        regular = [
+            file.path for file in host.existing(PathStatus(item.path) for item in changed) if file.kind == "file"
+        ]
+        host.load(map(FileDigest, regular))
+        digests = {path: host.need(FileDigest(path)) for path in regular}
+        return cls(header, {file: digests.get(file.path, "") for file in changed})
 
-    lines = pairwise(["", *state.splitlines()])
-    kept = (line for before, line in lines if not (line.startswith("content=") and is_omitted(before)))
-    return sha256("\n".join(kept).encode())
+    @property
+    def identity(self) -> str:
+        """A digest of the state, without the contents of `OMITTED`. Its form is that of earlier backups.
+
+        The manifest is not encrypted, and would let its reader test guesses of a password in them.
+        """
+        lines = [f"header={self.header.hex()}"]
+        for file, digest in self.changed.items():
+            lines.append(f"verify={file}")
+            if digest and not any(fnmatchcase(file.path, pattern) for pattern in OMITTED):
+                lines.append(f"content={digest}  -")
+        return sha256("\n".join(lines).encode())
 
 
 def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: InstalledPackage) -> None:
-    outputs = hosts.run(state_script(package), deadline=600)
-    least_changed_first = sorted(outputs, key=lambda host: len(values(outputs[host].stdout, "verify")))
-    harvest.take(package.item, least_changed_first, lambda host: _rebuild(harvest, hosts, host, package, outputs[host]))
+    states = hosts.examine(partial(PackageState.read, package))
+    changes = {host: len(state.changed) for host, state in states.items() if isinstance(state, PackageState)}
+    least_changed_first = sorted(states, key=lambda host: changes.get(host, 0))
+    harvest.take(package.item, least_changed_first, lambda host: _rebuild(harvest, hosts, host, package, states[host]))
 
 
-def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: InstalledPackage, output: Output) -> None:
+def _rebuild(
+    harvest: Harvest, hosts: Hosts, host: str, package: InstalledPackage, state: PackageState | Unknown
+) -> None:
     place, hint = f"{host}: cannot rebuild {package}", "put its RPM file into /root of that host, and back up again"
-    if not output.ok:
-        raise StepFailed(f"{place}: {output.failure()}", hint)
-    identity = identity_of(output.stdout)
+    if isinstance(state, Unknown):
+        raise StepFailed(f"{place}: {state}", hint)
+    header, identity = state.header, state.identity
     if harvest.reuse(package.file, identity):
         return
     try:
-        header = bytes.fromhex("".join(values(output.stdout, "header")))
         if build_of(MAGIC + header) != package.build:
             raise ValueError("the header in the database of rpm has another digest")
         rebuild = Rebuild(header)
@@ -185,7 +200,7 @@ def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: InstalledPackag
         with writing(directory), tempfile.TemporaryFile(dir=directory) as scratch:
             chunks = rebuild.package(str(package), files_in(stream, host), scratch, OMITTED)
             whole = chain([next(chunks)], chunks)  # all files are read before the first chunk
-            facts = {"verify": list(values(output.stdout, "verify")), "changed_settings": rebuild.changed_settings}
+            facts = {"verify": list(map(str, state.changed)), "changed_settings": rebuild.changed_settings}
             harvest.add(package.file, identity, whole, parse_package, host, rebuilt=True, **facts)
     except (ValueError, tarfile.TarError) as error:
         raise StepFailed(f"{place}: {error}", hint) from error

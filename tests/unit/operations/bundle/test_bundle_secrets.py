@@ -9,7 +9,8 @@ import pytest
 from saved_software import SAMPLE, back_up, tar
 
 from runbook.errors import BackupError
-from runbook.operations.backup.software.packages import OMITTED, identity_of
+from runbook.facts.packages import ChangedFile
+from runbook.operations.backup.software.packages import OMITTED, PackageState
 from runbook.operations.backup.software.rebuilding import Rebuild
 from runbook.operations.bundle.making import make
 from runbook.steps.rpm_header import RpmHeader, Tag, header_in
@@ -67,7 +68,8 @@ def test_what_has_no_secret_is_accepted(case: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("path", "count"), [("/etc/mesos/zk", 1), ("/etc/sample/settings", 2)])
 def test_the_manifest_has_no_digest_of_an_omitted_file(path: str, count: int) -> None:
-    assert len({identity_of(f"header=00\nverify=S.5....T.  c {path}\ncontent={digest}\n") for digest in "ab"}) == count
+    states = [PackageState(b"0", {ChangedFile("S.5....T.", "c", path): digest}) for digest in "ab"]
+    assert len({state.identity for state in states}) == count
 
 
 @pytest.mark.parametrize("path", ["/etc/mesos-master/quorum", "/etc/mesos-slave/work_dir", "/etc/marathon/conf/zk"])
