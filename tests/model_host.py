@@ -37,6 +37,7 @@ from runbook.facts.processes import (
 from runbook.facts.system import Clock, HostClock, ReaderId, SystemName, Uname
 from runbook.facts.units import ManagerEnvironment, SystemdVersion, Unit, UnitState
 from runbook.facts.users import DeniedPaths, UserName
+from runbook.facts.yum import Offer, OfferedPackage
 from runbook.remote.engine.step import Change, ProbedState, Step
 
 CLOCK = HostClock(now=1_000_000.0, uptime=1_000.0)
@@ -81,6 +82,11 @@ class ModelHost:
     def install(self, name: str, version: str, installed: int = 1) -> ModelHost:
         """Add a package."""
         self.packages[name] = PackageVersion(name, version, installed)
+        return self
+
+    def offer(self, name: str, version: str) -> ModelHost:
+        """Let the repositories offer a package."""
+        self.given[OfferedPackage(name)] = Offer(version)
         return self
 
     def run(self, pid: int, *arguments: str, environment: Mapping[str, str] | None = None, **details: Any) -> ModelHost:
@@ -164,6 +170,8 @@ class ModelHost:
                 return self._words(lambda process: process.arguments)
             case InstalledPackage(name):
                 return self.packages.get(name)
+            case OfferedPackage():
+                return Offer("", "Error: No matching Packages to list")
             case OwningPackage(path):
                 return self.owners.get(path)
             case PackageFiles(name) if name in self.packages:

@@ -216,7 +216,6 @@ directory-is-a-file:
 
 package-install:
   step: {Package: {name: runbook-rehearsal}}
-  state: "installed=\n"
   change:
     summary: install runbook-rehearsal
     diff: "-runbook-rehearsal: not installed\n+runbook-rehearsal: any version\n"
@@ -224,7 +223,7 @@ package-install:
 
 package-version:
   step: {Package: {name: mesos, version: 0.28.0-2.0.16.centos701406}}
-  state: "installed=0.27.0-1\n"
+  host: {packages: {mesos: 0.27.0-1}}
   change:
     summary: replace 0.27.0-1 by 0.28.0-2.0.16.centos701406
     diff: "-mesos: 0.27.0-1\n+mesos: 0.28.0-2.0.16.centos701406\n"
@@ -232,21 +231,20 @@ package-version:
 
 package-any-version-is-there:
   step: {Package: {name: runbook-rehearsal}}
-  state: "installed=1.0-1\n"
+  host: {packages: {runbook-rehearsal: 1.0-1}}
   nothing: true
-  because: [{installed: "", summary: install runbook-rehearsal}]
+  because: [{packages: null, summary: install runbook-rehearsal}]
 
 package-that-version-is-there:
   step: {Package: {name: runbook-rehearsal, version: 1.0-1}}
-  state: "installed=1.0-1\n"
+  host: {packages: {runbook-rehearsal: 1.0-1}}
   nothing: true
-  because: [{installed: 1.1-1, summary: replace 1.1-1 by 1.0-1}]
+  because: [{packages: {runbook-rehearsal: 1.1-1}, summary: replace 1.1-1 by 1.0-1}]
 
 # Rpm (the artifact is written by the test; {sha256} is its hash)
 
 rpm-upload-and-install:
   step: {Rpm: {package: marathon, version: 1.1.1-1.0.472.el7, file: "marathon 1.rpm"}}
-  state: "installed=\nstaged=no\n"
   change:
     summary: upload and install marathon 1.rpm
     diff: "-marathon: not installed\n+marathon: 1.1.1-1.0.472.el7\n"
@@ -255,7 +253,10 @@ rpm-upload-and-install:
 
 rpm-replace-from-what-is-staged:
   step: {Rpm: {package: marathon, version: 1.1.1-1.0.472.el7, file: "marathon 1.rpm"}}
-  state: "installed=1.0.0-1\nstaged=yes\n"
+  host:
+    packages: {marathon: 1.0.0-1}
+    files: &staged
+      "/var/lib/runbook/artifacts/142d46fefba0b729ac63a8b80d5acbfda1cfbfc385a18069e52911702ce28e66/marathon 1.rpm": {content: an RPM}
   change:
     summary: install marathon 1.rpm
     diff: "-marathon: 1.0.0-1\n+marathon: 1.1.1-1.0.472.el7\n"
@@ -263,9 +264,9 @@ rpm-replace-from-what-is-staged:
 
 rpm-is-installed:
   step: {Rpm: {package: marathon, version: 1.1.1-1.0.472.el7, file: "marathon 1.rpm"}}
-  state: "installed=1.1.1-1.0.472.el7\n"
+  host: {packages: {marathon: 1.1.1-1.0.472.el7}}
   nothing: true
-  because: [{installed: "", staged: "yes", summary: install marathon 1.rpm}]
+  because: [{packages: null, files: *staged, summary: install marathon 1.rpm}]
 
 # Service
 

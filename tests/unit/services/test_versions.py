@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
 import tarfile
 from collections.abc import Callable
 from dataclasses import replace
@@ -15,20 +13,28 @@ from types import SimpleNamespace
 import pytest
 from container_hosts import with_containers
 from docker_payloads import answer
-from local_host import PRESENT, LocalHost
-from model_host import ModelHost
+from local_host import PRESENT, LocalHost, write_program
+from model_host import STARTED, ModelHost, on_models
 from registry_site import site as registry_site
 
 from docs import versions as documentation
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
+from runbook.facts import FactAnswer, Found, Unknown
+from runbook.facts.docker import DockerInfo
+from runbook.facts.files import FileText
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.processes import Processes
+from runbook.facts.system import Clock
+from runbook.facts.units import Unit, UnitState
+from runbook.facts.yum import OfferedPackage
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change, Step
-from runbook.remote.hosts import Hosts, Output
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.known_failures import find_failures
 from runbook.services.docker import steps as docker
-from runbook.services.guarding.step import SEPARATOR, JudgedStep
+from runbook.services.guarding.step import JudgedStep
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
@@ -36,9 +42,10 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.diagnose import KNOWN
 from runbook.services.mysql import data_version
 from runbook.services.registry import steps as registry
-from runbook.services.versions import inventory, review
+from runbook.services.versions import review
 from runbook.services.versions.inventory import EARLIER, HostVersions, Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, pending, review_route, upgrades_daemons
+from runbook.services.versions.review import VersionSurvey
 from runbook.services.versions.routes import UPGRADE, Hop, lost_storage, registry_notes, route
 from runbook.services.versions.steps import keep_setup
 from runbook.services.versions.table import SUPPORTED, Component, Proof, unsupported
@@ -64,14 +71,33 @@ def site(mesos: str = "0.28.0-1", marathon: str = "1.1.1-1", more: str = "", sla
     )
 
 
-def host(mesos: str, *, runs: str | None = None, marathon: str = "1.1.1-1", more: str = "") -> str:
-    """The answer of a host whose daemons started at 1000. `runs`: the package of Mesos came later; they run this."""
-    library = f"{runs}.so (deleted)" if runs else ""
-    daemons = "".join(f"daemon={role} 0 {library}\n" for role in ("mesos_master", "mesos_slave", "marathon"))
-    return (
-        f"package=Mesos {mesos} {500 if runs is None else 1500}\npackage=Marathon {marathon} 500\n"
-        f"{daemons}hertz=100\nnow=2000\nuptime=1000\n{more}"
-    )
+BROKEN_RPM = Unknown("error: cannot open Packages database in /var/lib/rpm")
+BEFORE, AFTER = int(STARTED) - 100, int(STARTED) + 100
+
+
+def host(mesos: str, *, runs: str | None = None, marathon: str = "1.1.1-1") -> ModelHost:
+    """A host whose three daemons run. `runs`: the package of Mesos came later; they run this. `?`: rpm is broken."""
+    model = ModelHost().install("mesos", mesos, BEFORE if runs is None else AFTER).install("marathon", marathon, BEFORE)
+    for pid, unit in enumerate(("mesos-master", "mesos-slave", "marathon"), start=11):
+        model.unit(unit, pid).run(pid, unit, "--work_dir=/data")
+        if runs:
+            model.write(f"/proc/{pid}/maps", f"7f00-7f01 r-xp 0 fd:00 9 /usr/lib/libmesos-{runs}.so (deleted)\n")
+    if mesos == "?":
+        model.given[InstalledPackage] = BROKEN_RPM
+    return model
+
+
+def old() -> ModelHost:
+    return host("0.28.0-1")
+
+
+def having(package: str, version: str) -> ModelHost:
+    """A host with nothing but this package, if there is a version."""
+    return ModelHost().install(package, version) if version else ModelHost()
+
+
+def on_cgroup_v2(model: ModelHost) -> ModelHost:
+    return model.write("/sys/fs/cgroup/cgroup.controllers", "")
 
 
 Cluster = Callable[..., None]
@@ -81,18 +107,15 @@ Cluster = Callable[..., None]
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     """Set the answers of node1 to node4. None: the host cannot be reached."""
 
-    def set_answers(*answers: str | None) -> None:
-        outputs = {
-            f"node{number}": Output(error=HostUnreachable("no route")) if text is None else Output(text, status=0)
-            for number, text in enumerate(answers, start=1)
-        }
-        monkeypatch.setattr(Hosts, "run", lambda hosts, *_: {member.name: outputs[member.name] for member in hosts})
+    def set_answers(*models: ModelHost | None) -> None:
+        down = Unknown("no route", HostUnreachable("no route"))
+        on_models(monkeypatch, lambda name: models[int(name.removeprefix("node")) - 1] or down)
 
     return set_answers
 
 
-def planned(step: Step, state: str) -> Change:
-    change = step.plan(state)
+def planned(step: Step, model: ModelHost) -> Change:
+    change = model.plan(step)
     assert change is not None
     return change
 
@@ -192,12 +215,28 @@ def test_the_route_crosses_components(cluster: Cluster) -> None:
 # reading hosts
 
 
+def read_here(directory: Path, shell: str, rpm: str, units: dict[Unit, UnitState]) -> HostVersions:
+    """Read the processes of this machine, with a program in the place of rpm, and with these units."""
+    local = LocalHost(shell, directory)
+    write_program(directory / "bin", "rpm", rpm)
+    local.environment["PATH"] = f"{directory}/bin:{os.environ['PATH']}"
+    facts = local.facts()
+    real = dict.fromkeys((InstalledPackage, Processes, Clock, FileText), lambda fact: known(facts[fact]))
+    return HostVersions.read(site(), ModelHost(given=real | units).facts())
+
+
+def known(answer: FactAnswer) -> object:
+    if isinstance(answer, Found):
+        return answer.value
+    return answer if isinstance(answer, Unknown) else None
+
+
 @pytest.mark.parametrize("shell", PRESENT)
 @pytest.mark.parametrize(
     ("rpm", "installed", "running"),
     [
-        ("echo 'is 1.0.4-2 1'", "1.0.4-2", "1.0.4-2"),
-        ("echo 'is 1.0.4-2 99999999999'", "1.0.4-2", EARLIER),
+        ("echo 'mesos 1.0.4-2 1'", "1.0.4-2", "1.0.4-2"),
+        ("echo 'mesos 1.0.4-2 99999999999'", "1.0.4-2", EARLIER),
         ("echo 'package mesos is not installed'; exit 1", None, None),
         ("echo 'error: rpmdb open failed' >&2; echo 'package mesos is not installed'; exit 1", "?", "?"),
         ("exit 127", "?", "?"),
@@ -206,16 +245,14 @@ def test_the_route_crosses_components(cluster: Cluster) -> None:
 def test_the_question_reads_packages_and_processes(
     tmp_path: Path, shell: str, rpm: str, installed: str | None, running: str | None
 ) -> None:
-    systemctl = f'case "$*" in (*mesos-master) echo MainPID={os.getpid()};; (*) echo MainPID=0;; esac'
-    output = answer(tmp_path, shell, inventory.question(site()), rpm=rpm, systemctl=systemctl)
-    assert (output.status, output.stderr) == (0, "")
-    versions = HostVersions.read(output.stdout)
+    shown = Unit("mesos-master")
+    versions = read_here(tmp_path, shell, rpm, {shown: UnitState("loaded", "active", main_pid=os.getpid())})
     assert (versions.installed.get(MESOS), versions.running.get("mesos_master")) == (installed, running)
     assert "mesos_slave" not in versions.running
 
 
 def test_an_outdated_daemon_runs_the_version_of_its_library() -> None:
-    versions = HostVersions.read(host("1.0.4-1", runs="0.28.0"))
+    versions = HostVersions.read(site(), host("1.0.4-1", runs="0.28.0").facts())
     assert (versions.in_effect("mesos_master"), versions.in_effect("marathon")) == ("0.28.0", "1.1.1-1")
     assert versions.outdated == {"mesos_master", "mesos_slave", "marathon"}
 
@@ -225,21 +262,21 @@ def test_an_outdated_daemon_runs_the_version_of_its_library() -> None:
 
 def test_the_package_of_mesos_is_gated_or_refused() -> None:
     *_, package = mesos.install(site("1.0.4-1"))
-    assert planned(package, "installed=\n").gate is None
-    assert package.preconditions("node1", planned(package, "installed=\n")) == ()
-    change = planned(package, "installed=0.28.0-1\n")
+    assert planned(package, ModelHost()).gate is None
+    assert package.preconditions("node1", planned(package, ModelHost())) == ()
+    change = planned(package, having("mesos", "0.28.0-1"))
     assert change.gate == UPGRADE
     assert "registry_strict" in change.consequence
     assert "cannot undo" in change.consequence
     with pytest.raises(StepFailed, match="downgrade"):
-        package.plan("installed=1.4.3-1\n")
+        having("mesos", "1.4.3-1").plan(package)
     with pytest.raises(StepFailed, match="not supported"):
-        mesos.install(site("0.27.2-1"))[-1].plan("installed=\n")
+        ModelHost().plan(mesos.install(site("0.27.2-1"))[-1])
 
 
 def test_no_slave_is_installed_on_cgroup_v2() -> None:
     def plan(described: Site, role: Role) -> Change:
-        return planned(mesos.install(described, UpgradeOrder(described, role))[-1], "installed=\ncgroup=2\n")
+        return planned(mesos.install(described, UpgradeOrder(described, role))[-1], on_cgroup_v2(ModelHost()))
 
     with pytest.raises(StepFailed, match="cgroup v2"):
         plan(site(), "mesos_slave")
@@ -248,8 +285,8 @@ def test_no_slave_is_installed_on_cgroup_v2() -> None:
 
 def test_the_package_of_marathon_needs_its_mesos() -> None:
     with pytest.raises(StepFailed, match=r"needs Mesos 1\.5"):
-        marathon.install(site(marathon="1.8.2-1")).plan("installed=\nstaged=yes\n")
-    assert planned(marathon.install(site(marathon="1.1.7-1")), "installed=1.1.1-1\nstaged=yes\n").gate == UPGRADE
+        ModelHost().plan(marathon.install(site(marathon="1.8.2-1")))
+    assert planned(marathon.install(site(marathon="1.1.7-1")), having("marathon", "1.1.1-1")).gate == UPGRADE
 
 
 @pytest.mark.parametrize(("contained", "status"), [("1.1.7-1", 0), ("1.8.2-1", 1)])
@@ -260,20 +297,19 @@ def test_a_file_with_another_version_is_not_installed(tmp_path: Path, contained:
     assert (output.status, "installs" in output.stdout) == (status, status == 0)
 
 
-def offered(version: str) -> str:
-    """yum 3.4 breaks a row after a long name."""
-    return f"installed=\noffered=Available Packages docker-engine.x86_64      3:{version}   docker-ce-stable \n"
+def offered(version: str) -> ModelHost:
+    return ModelHost().offer("docker-engine", version)
 
 
 def test_the_newest_docker_is_judged_and_then_installed_by_its_version() -> None:
     step = docker.install(site())
     assert "docker-engine-25.0.5-1.el7" in step.script(planned(step, offered("25.0.5-1.el7")))
     with pytest.raises(StepFailed, match="ContainerConfig"):
-        step.plan(offered("26.1.4-1.el7"))
+        offered("26.1.4-1.el7").plan(step)
     with pytest.raises(StepFailed, match=r"could not determine the newest.*No matching"):
-        step.plan("installed=\noffered=Error: No matching Packages to list\n")
-    assert docker.install(site(slave="{containerizers: mesos}")).plan(offered("26.1.4-1.el7"))
-    assert docker.install(site(), site().hosts[0]).plan(offered("26.1.4-1.el7"))
+        ModelHost().plan(step)
+    assert offered("26.1.4-1.el7").plan(docker.install(site(slave="{containerizers: mesos}")))
+    assert offered("26.1.4-1.el7").plan(docker.install(site(), site().hosts[0]))
 
 
 # the order
@@ -307,7 +343,7 @@ OLD, NEW, AWAITING = host("0.28.0-1"), host("1.0.4-1"), host("1.0.4-1", runs="0.
     ],
 )
 def test_slaves_wait_until_every_master_runs_the_new_version(
-    cluster: Cluster, third_master: str | None, allowed: bool
+    cluster: Cluster, third_master: ModelHost | None, allowed: bool
 ) -> None:
     cluster(NEW, NEW, third_master, OLD)
     assert may_replace(site("1.0.4-1"), "node4").holds is allowed
@@ -324,7 +360,7 @@ def test_masters_continue_an_interrupted_upgrade(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("slave", [OLD, AWAITING, host("1.0.4-1", runs=""), None])
-def test_the_next_hop_waits_for_the_last_slave(cluster: Cluster, slave: str | None) -> None:
+def test_the_next_hop_waits_for_the_last_slave(cluster: Cluster, slave: ModelHost | None) -> None:
     cluster(NEW, NEW, NEW, slave)
     outcome = may_replace(site("1.4.3-1"), "node1")
     assert (outcome.holds, outcome.text.partition(":")[0]) == (False, "node4")
@@ -341,10 +377,9 @@ def test_an_upgrade_does_not_change_the_directory_of_flags(cluster: Cluster) -> 
     assert "reads /etc/mesos-agent" in may_replace(site("1.11.0-1.el7"), "node1").text
 
 
-def test_the_parameters_do_not_define_the_packaging_of_what_is_installed(cluster: Cluster, tmp_path: Path) -> None:
-    systemctl = "echo 'ExecStart={ path=/usr/bin/mesos-init-wrapper ; argv[]=/usr/bin/mesos-init-wrapper slave ; }'"
-    unit = answer(tmp_path, PRESENT[0], inventory.question(site()), rpm=":", systemctl=systemctl).stdout
-    cluster(*[unit + NEW] * 4)
+def test_the_parameters_do_not_define_the_packaging_of_what_is_installed(cluster: Cluster) -> None:
+    start = "{ path=/usr/bin/mesos-init-wrapper ; argv[]=/usr/bin/mesos-init-wrapper slave ; }"
+    cluster(*[host("1.0.4-1").unit("mesos-slave", 12, properties={"ExecStart": start})] * 4)
     assert "reads /etc/mesos-agent" in may_replace(site("1.11.0-1.el7, packaging: apache"), "node1").text
 
 
@@ -353,7 +388,7 @@ def test_the_parameters_do_not_define_the_packaging_of_what_is_installed(cluster
 def test_an_upgrade_leaves_a_disabled_unit_disabled(tmp_path: Path, shell: str, status: int) -> None:
     *_, package = mesos.install(site("1.0.4-1"))
     systemctl = 'case "$*" in (is-*master) echo disabled; exit 1;; (is-*) echo enabled;; (*) echo "$*" >&3;; esac'
-    script = "exec 3>&1\n" + package.script(planned(package, "installed=0.28.0-1\n"))
+    script = "exec 3>&1\n" + package.script(planned(package, having("mesos", "0.28.0-1")))
     output = answer(tmp_path, shell, script, yum=f"echo yum; exit {status}", rpm="echo 1.0.4-1", systemctl=systemctl)
     assert (output.status, output.stdout) == (status, "yum\ndisable mesos-master\n")
 
@@ -368,10 +403,9 @@ def test_only_a_first_installation_brings_the_settings_of_the_package(
     flags.mkdir()
     (flags / "port").touch()
     *_, step = mesos.install(site("1.0.4-1"))
-    state = f"installed={installed}\n"
     if is_own_step:
-        step, state = JudgedStep(Package("mesos", "1.0.4-1"), step, keep_setup("mesos")), f"{state}{SEPARATOR}\n{state}"
-    script = step.script(planned(step, state)).replace("/etc/", f"{tmp_path}/")
+        step = JudgedStep(Package("mesos", "1.0.4-1"), step, keep_setup("mesos"))
+    script = step.script(planned(step, having("mesos", installed))).replace("/etc/", f"{tmp_path}/")
     yum = f"cd {flags}; touch work_dir port.rpmnew port.rpmsave foreign"
     rpm = f'case "$*" in (*_dir | *port) ;; (-qf*) exit 1;; ("-q mesos") [ "{installed}" ];; (*) echo 1.0.4-1;; esac'
     assert answer(tmp_path, shell, script, yum=yum, rpm=rpm, systemctl="echo enabled").status == 0
@@ -389,22 +423,18 @@ def test_only_a_first_installation_brings_the_settings_of_the_package(
 )
 @pytest.mark.parametrize("has_wrapper", [False, True])
 def test_no_master_is_upgraded_while_a_slave_lacks_the_work_dir_that_it_will_need(
-    cluster, tmp_path, flags, variables, target, allowed, has_wrapper
+    cluster, flags, variables, target, allowed, has_wrapper
 ) -> None:
-    library = shutil.copy("/bin/sh", tmp_path / "libmesos-0.28.0.so")  # so that the process maps a file of this name
-    program = tmp_path / "trial-slave"  # tests that run meanwhile must not find a mesos-slave on this machine
-    question = inventory.question(site()).replace("'mesos-(slave", "'trial-(slave")
-    program.symlink_to(library)
-    with subprocess.Popen([program, "-c", "read line", *flags], env=variables, stdin=subprocess.PIPE) as slave:
-        main = os.getpid() if has_wrapper else slave.pid
-        programs = {"rpm": "echo 'is 0.28.0-1 1'", "systemctl": f"echo MainPID={main}"}
-        cluster(OLD, OLD, OLD, answer(tmp_path, PRESENT[0], question, **programs).stdout)
+    slave = old().run(20, "/usr/sbin/mesos-slave", *flags, environment=variables)
+    slave.write("/proc/20/maps", "7f00-7f01 r-xp 0 fd:00 9 /usr/lib/libmesos-0.28.0.so\n")
+    slave.run(12, "/bin/bash", "/usr/bin/mesos-init-wrapper").unit("mesos-slave", 12 if has_wrapper else 20)
+    cluster(OLD, OLD, OLD, slave)
     outcome = may_replace(site(target), "node1")
     assert (outcome.holds, "node4: its slave uses the default work_dir" in outcome.text) == (allowed, not allowed)
 
 
 def test_no_slave_starts_on_cgroup_v2(cluster: Cluster) -> None:
-    cluster(OLD, OLD, OLD, "package=Mesos 0.28.0-1 500\ncgroup=2\n")
+    cluster(OLD, OLD, OLD, on_cgroup_v2(having("mesos", "0.28.0-1")))
     assert "cgroup v2" in may_start(site(), "node4").text
     assert may_start(site(slave="{allow_cgroup_v2: true}"), "node4").holds
 
@@ -415,9 +445,35 @@ def test_a_host_that_is_down_does_not_block_an_ordinary_restart(cluster: Cluster
     assert may_start(site(), "node4").holds
 
 
+@pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
+def test_a_broken_rpm_database_stops_a_chapter_before_its_steps(cluster: Cluster, mode: Mode) -> None:
+    cluster(host("?"), OLD, OLD, OLD)
+    with pytest.raises(CheckFailed, match="node1: rpm cannot read the version of Mesos"):
+        review_route(Hosts.of(site(), mode=mode), "mesos_master")
+
+
+def test_a_broken_rpm_database_is_neither_a_missing_package_nor_a_kept_version(cluster: Cluster) -> None:
+    cluster(host("?"), OLD, OLD, OLD)
+    outcome = may_start(site(), "node1")
+    assert (outcome.holds, outcome.hint) == (False, "repair rpm there: rpm --rebuilddb")
+    for step in (mesos.install(site())[-1], marathon.install(site()), docker.install(site())):
+        with pytest.raises(StepFailed, match="rpm"):
+            host("?").plan(step)
+
+
+def test_cluster_check_reports_versions_that_are_unknown(cluster: Cluster) -> None:
+    cluster(host("?"), replace(OLD, given={Unit: Unknown("systemd hangs")}), None, OLD)
+    findings = review.installed_findings(Inventory.ask(Hosts.of(site())))
+    assert sorted((finding.subject, finding.cause) for finding in findings) == [
+        ("node1", "the version of Marathon is unknown"),
+        ("node1", "the version of Mesos is unknown"),
+        ("node2", "its versions are unknown"),
+    ]
+
+
 @pytest.mark.parametrize(("slave", "allowed"), [(NEW, True), (AWAITING, False)])
-def test_marathon_loads_the_new_library_last(cluster: Cluster, slave: str, allowed: bool) -> None:
-    replaced = NEW + "daemon=marathon 0 0.28.0.so (deleted)\n"
+def test_marathon_loads_the_new_library_last(cluster: Cluster, slave: ModelHost, allowed: bool) -> None:
+    replaced = host("1.0.4-1").write("/proc/13/maps", "/usr/lib/libmesos-0.28.0.so (deleted)\n")
     cluster(replaced, replaced, replaced, slave)
     described = site("1.0.4-1")
     precondition, *_ = marathon.service(described, described.hosts[0]).preconditions("node1", RESTART)
@@ -426,7 +482,7 @@ def test_marathon_loads_the_new_library_last(cluster: Cluster, slave: str, allow
 
 @pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
 def test_a_new_host_does_not_join_with_a_version_that_the_others_cannot_reach(cluster: Cluster, mode: Mode) -> None:
-    cluster(OLD, OLD, OLD, "")
+    cluster(OLD, OLD, OLD, ModelHost())
     with pytest.raises(CheckFailed, match=r"node1: .* skips 1\.0"):
         review_route(Hosts.of(site("1.4.3-1"), mode=mode), "mesos_slave")
     hosts = Hosts.of(site("1.0.4-1"), mode=Mode.APPLY)
@@ -439,12 +495,12 @@ def test_a_new_host_does_not_join_with_a_version_that_the_others_cannot_reach(cl
     [
         ("node1", OLD, False),
         ("node1", host("0.28.0-1", marathon="1.1.7-1"), True),
-        ("node1", OLD + "package=Marathon 1.1.7-1 1500\n", False),  # installed, but not restarted
+        ("node1", old().install("marathon", "1.1.7-1", AFTER), False),  # installed, but not restarted
         ("node2", OLD, True),
     ],
 )
 def test_the_leader_of_marathon_is_upgraded_last(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, name: str, others: str, allowed: bool
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, name: str, others: ModelHost, allowed: bool
 ) -> None:
     cluster(OLD, *[others] * 3)
     monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1"))
@@ -456,53 +512,65 @@ def test_the_leader_of_marathon_is_upgraded_last(
 
 # runbook check, and cluster_check
 
-DOCKER_26 = "package=Docker 26.1.4-1.el7 500\n"
+
+def with_docker(model: ModelHost, version: str = "26.1.4-1.el7") -> ModelHost:
+    model.given[DockerInfo] = Unknown("Cannot connect to the Docker daemon")
+    return model.install("docker-engine", version)
+
+
+def with_jar(version: str, model: ModelHost | None = None) -> ModelHost:
+    return (model or ModelHost()).write(f"{site().zookeeper.home}/zookeeper-{version}.jar", "")
 
 
 @pytest.mark.parametrize(
-    ("described", "position", "output", "severity", "evidence"),
+    ("described", "position", "model", "severity", "evidence"),
     [
-        (site(), 3, OLD + "package=Docker 1.11.1-1 500\n", None, ""),
-        (site(), 3, OLD + DOCKER_26, Severity.PROBLEM, "ContainerConfig"),
-        (site(), 3, OLD + offered("26.1.4-1.el7"), Severity.PROBLEM, "ContainerConfig"),
-        (site(), 3, OLD + "offered=\n", Severity.PROBLEM, "could not determine the newest"),
-        (site(more="docker: {version: 26.1.4-1}"), 3, "", Severity.PROBLEM, "ContainerConfig"),
-        (site(more="docker: {version: 25.0.5-1}"), 3, OLD + DOCKER_26, Severity.WARNING, "route: Docker 26.1.4"),
-        (site(), 3, "cgroup=2\n", Severity.PROBLEM, "cgroup v2"),
-        (site(), 0, "cgroup=2\n", None, ""),
-        (site(), 0, host("?"), Severity.PROBLEM, "rpm cannot read"),
+        (site(), 3, with_docker(old(), "1.11.1-1"), None, ""),
+        (site(), 3, with_docker(old()), Severity.PROBLEM, "ContainerConfig"),
+        (site(), 3, old().offer("docker-engine", "26.1.4-1.el7"), Severity.PROBLEM, "ContainerConfig"),
+        (site(), 3, replace(OLD, given={OfferedPackage: Unknown("hung")}), Severity.PROBLEM, "yum list: hung"),
+        (site(), 3, OLD, Severity.PROBLEM, "could not determine the newest"),
+        (site(more="docker: {version: 26.1.4-1}"), 3, ModelHost(), Severity.PROBLEM, "ContainerConfig"),
+        (site(more="docker: {version: 25.0.5-1}"), 3, with_docker(old()), Severity.WARNING, "route: Docker 26.1.4"),
+        (site(), 3, on_cgroup_v2(offered("1.11.1-1")), Severity.PROBLEM, "cgroup v2"),
+        (site(), 0, on_cgroup_v2(ModelHost()), None, ""),
+        (site(), 0, replace(OLD, given={InstalledPackage("mesos"): BROKEN_RPM}), Severity.PROBLEM, "rpm cannot read"),
         (site("1.0.4-1"), 0, OLD, Severity.WARNING, "route: Mesos 0.28.0-1 -> 1.0.4-1"),
         (site("1.4.3-1"), 0, OLD, Severity.PROBLEM, "route: Mesos 0.28.0-1 -> 1.0 "),
-        (site(marathon="1.4.13-1"), 0, "", Severity.PROBLEM, "needs Mesos 1.1"),
-        (site(), 0, "zookeeper_version=3.3.6.jar\n", Severity.PROBLEM, "ZooKeeper 3.3.6 is not supported"),
-        (site(more="zookeeper: {version: 3.4.6-169--1}"), 0, "zookeeper_version=3.4.6.2.4.0.0-169.jar\n", None, ""),
-        (site(more="zookeeper: {version: 3.4.6}"), 0, "zookeeper_version=3.8.4.jar\n", Severity.WARNING, "expected"),
+        (site(marathon="1.4.13-1"), 0, ModelHost(), Severity.PROBLEM, "needs Mesos 1.1"),
+        (site(), 0, with_jar("3.3.6"), Severity.PROBLEM, "ZooKeeper 3.3.6 is not supported"),
+        (site(more="zookeeper: {version: 3.4.6-169--1}"), 0, with_jar("3.4.6.2.4.0.0-169"), None, ""),
+        (site(more="zookeeper: {version: 3.4.6}"), 0, with_jar("3.8.4"), Severity.WARNING, "expected"),
     ],
 )
 def test_preflight_judges_pinned_installed_and_newest_versions(
-    described: Site, position: int, output: str, severity: Severity | None, evidence: str
+    described: Site, position: int, model: ModelHost, severity: Severity | None, evidence: str
 ) -> None:
-    member, versions = described.hosts[position], HostVersions.read(output)
-    hops = pending(Inventory(described, {member.name: versions}))
-    findings = review.review(described, member, output, versions, hops)
+    member = described.hosts[position]
+    survey = VersionSurvey.read(described, member, model.facts())
+    hops = pending(Inventory(described, {member.name: survey.versions}))
+    findings = review.review(described, member, survey, hops)
     findings = [finding for finding in findings if not finding.cause.startswith("proof of")]
     expected = [] if severity is None else [(severity, True)]
     assert [(finding.severity, evidence in finding.evidence) for finding in findings] == expected
 
 
 @pytest.mark.parametrize(
-    ("described", "position", "output", "named"),
+    ("described", "position", "model", "named"),
     [
-        (site(), 0, OLD + "zookeeper_version=3.4.6.jar\n", []),
-        (site(), 0, "zookeeper_version=3.6.3.jar\n", ["ZooKeeper 3.6.3"]),
-        (site("1.4.3-1", marathon="1.4.13-1"), 0, "", ["Mesos 1.4.3", "Marathon 1.4.13"]),
+        (site(), 0, with_jar("3.4.6", old()), []),
+        (site(), 0, with_jar("3.6.3"), ["ZooKeeper 3.6.3"]),
+        (site("1.4.3-1", marathon="1.4.13-1"), 0, ModelHost(), ["Mesos 1.4.3", "Marathon 1.4.13"]),
         (site("1.4.3-1"), 0, host("1.3.0-1"), ["Mesos 1.3.0", "Mesos 1.4.3"]),
-        (site(), 3, OLD + offered("24.0.9-1.el7"), ["Docker 24.0.9"]),
-        (site(), 3, OLD + DOCKER_26, []),  # it is refused instead
+        (site(), 3, old().offer("docker-engine", "24.0.9-1.el7"), ["Docker 24.0.9"]),
+        (site(), 3, with_docker(old()), []),  # it is refused instead
     ],
 )
-def test_preflight_warns_of_versions_that_never_ran(described: Site, position: int, output: str, named: list) -> None:
-    findings = review.review(described, described.hosts[position], output, HostVersions.read(output), {})
+def test_preflight_warns_of_versions_that_never_ran(
+    described: Site, position: int, model: ModelHost, named: list
+) -> None:
+    member = described.hosts[position]
+    findings = review.review(described, member, VersionSurvey.read(described, member, model.facts()), {})
     warnings = [finding.evidence for finding in findings if finding.severity is Severity.WARNING]
     assert {text.partition(" was never run")[0] for text in warnings if "only its source" in text} == set(named)
 
@@ -529,7 +597,7 @@ def test_an_archive_does_not_bring_another_version_into_an_ensemble(
 
 
 def test_cluster_check_reports_unfit_versions_and_awaited_restarts(cluster: Cluster) -> None:
-    cluster(NEW, AWAITING, None, NEW + DOCKER_26)
+    cluster(NEW, AWAITING, None, with_docker(host("1.0.4-1")))
     findings = review.installed_findings(Inventory.ask(Hosts.of(site("1.0.4-1"))))
     assert [(finding.subject, finding.cause) for finding in findings] == [
         ("node2", "an upgrade is unfinished"),
@@ -609,7 +677,6 @@ def test_a_plan_foresees_that_marathon_restarts_for_the_new_library(
     described = site("1.0.4-1")
     with Hosts.of(described, mode=mode) as hosts:
         assert sorted(awaiting_mesos(hosts)) == restarted
-    running = "LoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nlaunch=read\n"
-    running += "MainPID=7\nActiveEnterTimestampMonotonic=0\nticks=0\nhertz=100\nnow=2000\nuptime=1000\n"
+    running = ModelHost().unit("marathon", 7).run(7, "java", "mesosphere.marathon.Main").state()
     service = replace(marathon.service(described, described.hosts[0]), awaits_mesos=bool(restarted))
     assert ("configuration" in service.compare(running, frozenset())) == bool(restarted)

@@ -7,16 +7,21 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from model_host import ModelHost
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import ANYTHING
+from runbook.facts import HostFacts
+from runbook.facts.fact import Fetched
+from runbook.facts.host import FactBatch
+from runbook.facts.yum import Offer, OfferedPackage
+from runbook.remote.engine.step import ANYTHING, Change, state_on
 from runbook.services.docker.steps import DockerPackage
-from runbook.services.guarding.step import SEPARATOR, JudgedStep
+from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Package
 
 RECORDED = Path(__file__).parents[2] / "payloads" / "yum-3.4.3"
 ENGINE, NEWEST, EARLIER = "docker-engine", "1.12.6-1.el7.centos", "1.11.1-1.el7.centos"
-OFFERED = f"installed=\noffered=Available Packages {ENGINE}.x86_64 {NEWEST} own\n"
+OFFERED = ModelHost().offer(ENGINE, NEWEST)
 
 # As the real one: it needs fresh metadata, stops at a dead repository, and prefers a package that obsoletes.
 YUM = f"""\
@@ -33,20 +38,30 @@ case " $* " in
   (*) echo docker-ce-26.1.4-1.el7 >> installed;;
 esac
 """
-RPM = f'[ "$1" != -qa ] || exec cat installed\nsed -n "s/^{ENGINE}-//p" installed | grep .\n'
+RPM = f"""\
+case "$*" in (-qa) exec cat installed;; (*INSTALLTIME*) echo package {ENGINE} is not installed; exit 1;; esac
+sed -n "s/^{ENGINE}-//p" installed | grep .
+"""
 
 
 @dataclass(frozen=True)
 class YumHost:
     directory: Path
 
-    def run(self, script: str) -> subprocess.CompletedProcess[str]:
+    def run(self, script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         environment = {"PATH": f"{self.directory}:/usr/bin:/bin"}
-        command = ["sh", "-c", script]
+        command = ["sh", "-c", script, "sh", *arguments]
         return subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, text=True, check=False)
 
+    def plan(self, step: Package) -> Change | None:
+        def fetch(batch: FactBatch) -> Fetched:
+            ended = self.run(batch.kind.script, *batch.arguments)
+            return Fetched(ended.returncode, ended.stdout, ended.stderr)
+
+        return step.plan(state_on(HostFacts(lambda batches: {batch: fetch(batch) for batch in batches}), step))
+
     def apply(self, step: Package) -> subprocess.CompletedProcess[str]:
-        change = step.plan(self.run(step.probe()).stdout)
+        change = self.plan(step)
         assert change is not None
         return self.run(step.script(change))
 
@@ -76,7 +91,7 @@ def test_neither_obsoletes_nor_the_cache_nor_a_dead_repository_change_what_is_in
 
 def test_the_newest_version_comes_with_the_repositories_that_were_skipped(host: YumHost) -> None:
     step = Package(ENGINE)
-    change = step.plan(host.run(step.probe()).stdout)
+    change = host.plan(step)
     assert change is not None
     assert change.chosen == NEWEST
     assert change.summary.endswith(
@@ -104,7 +119,7 @@ def test_before_its_repository_exists_no_version_is_chosen_and_no_repository_ski
     host: YumHost, pending: str
 ) -> None:
     step = Package(ENGINE)
-    change = step.plan(OFFERED, frozenset({pending}))
+    change = OFFERED.plan(step, pending)
     assert change is not None
     assert (change.chosen, change.additions) == ("", [f"{ENGINE}: any version"])
     assert (host.run(step.script(change)).returncode, host.installed) == (1, ["policy-1-1"])
@@ -113,23 +128,24 @@ def test_before_its_repository_exists_no_version_is_chosen_and_no_repository_ski
 @pytest.mark.parametrize("version", ["20.10.25", "20.10.*-1", "3:20.10.25-1.el7", "20.10.25-1.el7.x86_64"])
 def test_a_version_that_leaves_yum_a_choice_is_refused(version: str) -> None:
     with pytest.raises(StepFailed, match="is not an exact version"):
-        Package("docker-ce", version).plan("installed=\n")
+        ModelHost().plan(Package("docker-ce", version))
 
 
 def test_a_choice_replaces_no_version_that_was_installed_since() -> None:
-    assert Package(ENGINE).with_choice(EARLIER).plan(f"installed={NEWEST}\n") is None
+    assert ModelHost().install(ENGINE, NEWEST).plan(Package(ENGINE).with_choice(EARLIER)) is None
 
 
 def test_the_guards_judge_the_chosen_version_and_not_the_newest() -> None:
     step = DockerPackage(ENGINE, None, "0.28.0-1")
-    assert step.with_choice(EARLIER).plan(OFFERED.replace(NEWEST, "26.1.4-1.el7"))
+    assert ModelHost().offer(ENGINE, "26.1.4-1.el7").plan(step.with_choice(EARLIER))
     with pytest.raises(StepFailed, match="ContainerConfig"):
-        step.with_choice("26.1.4-1.el7").plan(OFFERED)
+        OFFERED.plan(step.with_choice("26.1.4-1.el7"))
 
 
 @pytest.mark.parametrize("chosen", ["", EARLIER])
 def test_an_own_step_installs_the_version_that_was_judged(chosen: str) -> None:
     step = JudgedStep(Package(ENGINE), DockerPackage(ENGINE)).with_choice(chosen)
-    change = step.plan(f"{OFFERED.replace(NEWEST, '26.1.4-1.el7')}\n{SEPARATOR}\n{OFFERED}")
+    newer = iter([Offer("26.1.4-1.el7")])  # only the step's own first question gets this answer
+    change = ModelHost(given={OfferedPackage: lambda _: next(newer, Offer(NEWEST))}).plan(step)
     assert change is not None
     assert f"install {ENGINE}-{chosen or NEWEST} " in step.script(change)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from fake_marathon import parameters
+from model_host import ModelHost
 
 from runbook.cli import main
 from runbook.hashing import file_sha256
@@ -72,7 +73,7 @@ def test_its_software_is_usable(source: str) -> None:
     runbook(f"bundle make store --backup {NAME} {KEY} --to new.tar --no-wheels --no-repository")
     assert "warning" not in runbook(f"bundle unpack {source} --to out")
     software = Software.read(Path("out/software"))
-    change = Package("runbook-sample", "1.0-1", software=software).plan("installed=\n")
+    change = ModelHost().plan(Package("runbook-sample", "1.0-1", software=software))
     assert change is not None
     assert len(change.uploads) == 2
     for upload in change.uploads:

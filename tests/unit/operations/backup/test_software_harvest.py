@@ -6,18 +6,22 @@ import gzip
 import hashlib
 import io
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
 from fleet import Fleet
+from model_host import ModelHost
 from saved_software import LIBRARY, SAMPLE, image
 
 from runbook.cli import main
 from runbook.errors import BackupError, HostUnreachable
+from runbook.facts.packages import PackageBuild, Providers
+from runbook.facts.system import ProgramPath
 from runbook.operations.backup.selection import BackupSelection
+from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.harvest import Harvest, entry_name
@@ -25,7 +29,7 @@ from runbook.operations.backup.software.inventory import HostSoftware, UsedImage
 from runbook.operations.backup.software.part import ClusterSoftware, SoftwarePart
 from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
 from runbook.remote.hosts import Hosts
-from runbook.site import zookeeper_archive
+from runbook.site import HostParameters, zookeeper_archive
 from runbook.site.software import Software
 from runbook.steps.rpm_header import MAGIC, RpmHeader, Tag, header_in
 from runbook.store import Backup, Recipients, Store
@@ -91,28 +95,32 @@ def test_changed_files_get_new_digests_and_missing_ones_become_ghosts() -> None:
     ],
 )
 def test_the_tag_of_an_image_is_the_name_that_it_was_started_by(name: str, tag: str) -> None:
-    assert UsedImage.of(f"sha256:{'a' * 64} {name}".strip()).tag == tag
+    assert UsedImage.of(f"sha256:{'a' * 64}", name).tag == tag
 
 
 # the part
 
 # The sample is installed, and its library counts as part of a minimal host. No original file can be found.
-RPM = """\
+RPM = r"""
 case "$*" in
   (*HEADERIMMUTABLE*) cat ~/header;;
   (-V*) cat ~/verify;;
-  (*SHA1HEADER*BUILDHOST*) echo "package=docker-engine 1.0-1 noarch $(cat ~/build) example";;
-  (*REQUIRENAME*) echo /bin/sh;;
-  (*--whatprovides*) echo bash-4.2-1.x86_64;;
-  (-qp*) exit 1;;
-  (*) echo docker-engine-1.0-1.noarch;;
+  (*verified*) echo verified 0;;
+  (*--whatprovides*) shift 4
+    for name; do
+      if [ "$name" != docker-engine ]; then printf 'bash\t4.2-1\tx86_64\t0\texample\n'
+      elif [ -e ~/lost ]; then echo "no package provides $name"
+      else printf 'docker-engine\t1.0-1\tnoarch\t%s\texample\t/bin/sh\n' "$(cat ~/build)"; fi
+    done;;
+  (*) exit 1;;
 esac
 """
-DOCKER = """\
+DOCKER = r"""
 case "$*" in
-  (ps*) echo c1;;
-  (*'--type container'*) echo "$(cat ~/id) shop";;
-  (*'--type image'*) cat ~/id;;
+  (ps*) printf 'CONTAINER ID\nc1|shop|shop||||\n';;
+  (*'--type container'*) printf '[{"Id": "c1", "Image": "%s", "Config": {"Image": "shop"}}]' "$(cat ~/id)";;
+  (*'--type image -f'*) cat ~/id;;
+  (*'--type image'*) printf '[{"Id": "%s"}]' "$(cat ~/id)";;
   (save*) echo "$2" >> ~/saved; cat ~/archive; [ ! -e ~/broken ];;
 esac
 """
@@ -236,14 +244,64 @@ def test_a_host_that_dies_is_asked_once(tmp_path: Path) -> None:
 def test_a_package_that_all_hosts_have_lost_is_lacking(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
     complete, _ = back_up(hosts, tmp_path)
     for server in fleet.servers.values():
-        server.program("rpm", "echo it is not installed")
+        (server.home / "lost").touch()
     assert list(back_up(hosts, tmp_path)[0].manifest.health("software").lacks) == ["package docker-engine"]
     assert Store.open(tmp_path / "backups").find(parts=["software"]).id == complete.id
 
 
+def providers(requires: dict[str, tuple[str, ...]], provided: dict[str, str]) -> Callable[[Providers], frozenset]:
+    """Answer as a host with the packages in `requires`. `provided`: the package of each other capability."""
+
+    def answer(fact: Providers) -> frozenset[PackageBuild]:
+        names = {provided.get(name, name) for name in fact.capabilities} & requires.keys()
+        return frozenset(PackageBuild(name, "1-1", "noarch", name, "example", requires[name]) for name in names)
+
+    return answer
+
+
+def with_roles(hosts: Hosts, *roles: str) -> HostParameters:
+    return hosts.site.hosts[0].model_copy(update={"roles": roles})
+
+
+def test_dependencies_are_followed_up_to_those_of_a_minimal_host(hosts: Hosts) -> None:
+    requires = {"bash": ("glibc",), "glibc": (), "mesos": ("svn", "/bin/sh"), "svn": ("libapr", "mesos")}
+    requires |= {"apr": ("glibc",), "openjdk": ("tzdata-java",), "tzdata-java": ()}
+    answer = providers(requires, {"/bin/sh": "bash", "libapr": "apr", "/jvm/java": "openjdk"})
+    model = ModelHost(given={ProgramPath: "/jvm/java", Providers: answer})
+    software = HostSoftware.read(hosts.site, with_roles(hosts, "mesos_master", "marathon"), model.facts())
+    needs = {key: [package.name for package in packages] for key, packages in software.needs.items()}
+    assert needs == {"mesos": ["mesos", "svn", "apr"], "java": ["openjdk", "tzdata-java"]}
+    assert software.lacks == ("package marathon, which is not installed",)
+
+
+def test_a_docker_that_fails_does_not_hide_the_packages(hosts: Hosts, fleet: Fleet) -> None:
+    fleet["node1"].program("docker", "echo Cannot connect >&2; exit 1")
+    software = inventory.ask(hosts)["node1"]
+    assert (list(software.needs), software.failure) == (["docker-engine"], "Docker does not answer: Cannot connect")
+
+
+def test_an_original_comes_from_a_file_repository_and_yum_leaves_nothing(
+    hosts: Hosts, fleet: Fleet, tmp_path: Path
+) -> None:
+    (tmp_path / "repository/Packages").mkdir(parents=True)
+    (tmp_path / "repository/Packages/docker-engine-1.0-1.noarch.rpm").write_bytes(SAMPLE.read_bytes())
+    # As yum 3.4.3, it downloads nothing from there, and saves its transaction.
+    yum = f"""case "$*" in
+      (*repolist) echo 'Repo-baseurl : file://{tmp_path}/repository/';;
+      (*--downloadonly*) mktemp -t yum_save_tx.XXXXXX > ~/transaction;;
+    esac"""
+    fleet["node1"].program("yum", yum)
+    fleet["node1"].program("rpm", f"case $1 in (-qp) exec cat ~/build;; (-K) exit;; esac{RPM}")
+    backup, _ = back_up(hosts, tmp_path)
+    assert backup.read(backup.names("software/packages/")[0]) == SAMPLE.read_bytes()
+    transaction = Path((fleet["node1"].home / "transaction").read_text().strip())
+    assert (transaction.name.startswith("yum_save_tx"), transaction.exists()) == (True, False)
+
+
 @pytest.mark.parametrize(("path", "absent"), [("/opt/jdk/bin/java", set()), ("", {"Java"})])
 def test_a_java_without_a_package_is_not_lost(hosts: Hosts, path: str, absent: set[str]) -> None:
-    software = HostSoftware.read(hosts.site, hosts.site.hosts[0], f"java={path}\n")
+    model = ModelHost(given={ProgramPath: path or None, Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
+    software = HostSoftware.read(hosts.site, with_roles(hosts, "marathon"), model.facts())
     assert ClusterSoftware({"node1": software}).absent({"Java"}) == absent
 
 
