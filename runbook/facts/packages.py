@@ -223,3 +223,17 @@ class ChangedFiles(SingleFact[tuple[ChangedFile, ...]]):
         if int(re.findall(r"(?m)^verified (\d+)$", fetched.out)[0]) and not files:
             return fetched.failure(_RPM)
         return files
+
+
+@dataclass(frozen=True)
+class RpmFile(SingleFact[PackageVersion]):
+    """The package in an RPM file. Unknown if the file is none."""
+
+    path: str
+
+    program = _RPM
+    script = r'''exec rpm -qp --qf 'package %{NAME} %{VERSION}-%{RELEASE}\n' "$1"'''
+
+    def read(self, fetched: Fetched) -> PackageVersion:
+        name, version = re.findall(r"(?m)^package (\S+) (\S+)$", fetched.out)[0]
+        return PackageVersion(name, version)

@@ -1,6 +1,7 @@
 """`runbook adopt`: read an existing cluster over SSH, and write the parameter file that describes it.
 
-survey       what is read on a host: one probe for the host, and one for each system on it
+survey       what is read on a host: its packages, its daemons and their flags
+member       what is read of its ZooKeeper
 discovery    all hosts of a cluster, beginning with any of them
 parameters   the values of the parameters, from what the hosts reported
 draft        the parameters while they are being read

@@ -141,6 +141,10 @@ def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Findi
     for address, reason in discovery.unreachable.items():
         hint = "make it reachable, then run `adopt` again: its roles were taken from what other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)
+    for host in discovery.surveys:
+        if host.containers.problem:
+            hint = "repair Docker, then run `adopt` again: the registry or its web UI may be missing"
+            yield Finding(host.login, "the containers could not be read", host.containers.problem, hint)
     for problem in (*discovery.problems, *problems):
         hint = "give this machine access to the service, then run `adopt` again: hosts or apps may be missing"
         yield Finding("", "a service did not answer", problem, hint)

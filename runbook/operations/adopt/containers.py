@@ -7,25 +7,56 @@ Sources: 'Inspect a container' of Docker's Engine API; the variables of `runbook
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
+from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.docker import docker_daemon
+from runbook.facts.files import text_of
 from runbook.findings import Finding, Severity
-from runbook.operations.adopt.survey import HostSurvey
-from runbook.remote.ssh.shell import facts
-from runbook.services.registry.location import STORAGE, RegistrySettings
-from runbook.services.registry.replacement import DELETE_ENABLED, TLS, RegistryContainer
+from runbook.services.registry.location import STORAGE, RegistrySettings, config_file
+from runbook.services.registry.replacement import DELETE_ENABLED, FILES, TLS, RegistryContainer
 from runbook.services.registry_web.steps import MANAGED
 from runbook.steps.container_drift import variables
-from runbook.steps.containers import ServiceContainer
+from runbook.steps.containers import TASK_PREFIX, ServiceContainer
 from runbook.steps.images import familiar, repository
 
 Parameters = dict[str, Any]
+Inspected = Mapping[str, Any]
 
 
-def registry(survey: HostSurvey) -> Parameters | None:
-    """Return the section `registry` for the registry on a host, with the tag of its `image`; None without one."""
-    for container, settings in _registries(survey):
+@dataclass(frozen=True)
+class ContainerSurvey:
+    """The services among the containers of a host. `problem`: why a running Docker could not be read.
+
+    `registry` and `web_ui` are the sections `registry` and `registry_web`, with the tag of their `image`; None without
+    such a container. `registries`: the settings of all registries; the first is that of `registry`.
+    """
+
+    registry: Parameters | None = None
+    web_ui: Parameters | None = None
+    registries: tuple[RegistrySettings, ...] = ()
+    problem: str = ""
+
+    @classmethod
+    def read(cls, host: HostFacts) -> ContainerSurvey:
+        """Read the running containers, except Mesos tasks. Raises the errors of the connection."""
+        try:
+            if docker_daemon(host) is None:
+                return cls()
+            rows = [row for row in host.value(RunningContainers()) or () if not row.name.startswith(TASK_PREFIX)]
+            containers = [details.inspected for details in host.existing(InspectedContainer(row.id) for row in rows)]
+            registries = _registries(host, containers)
+            settings = tuple(settings for _, settings in registries)
+            return cls(_registry(host, registries), _web_ui(host, containers), settings)
+        except FactUnknown as error:
+            return cls(problem=error.message)
+
+
+def _registry(host: HostFacts, registries: Sequence[tuple[Inspected, RegistrySettings]]) -> Parameters | None:
+    for container, settings in registries:
         tls = bool(settings.value("http", "tls", "certificate"))
         port = str(settings.value("http", "addr")).rpartition(":")[2]
         parameters = _published(container, int(port) if port.isdecimal() else 5000) | {
@@ -36,7 +67,7 @@ def registry(survey: HostSurvey) -> Parameters | None:
         if tls:
             parameters["tls"] = {name: f"certificates/{name}.pem" for name in ("certificate", "key", "ca")}
         if settings.kind("auth") == "htpasswd":
-            user = facts(survey.docker_output).get("registry_user") or "unknown"
+            user = (text_of(host, f"{FILES}/htpasswd") or "").partition(":")[0].strip() or "unknown"
             parameters |= {"user": user, "password": "env:RUNBOOK_REGISTRY_PASSWORD"}
         step = RegistryContainer(
             "registry",
@@ -45,13 +76,13 @@ def registry(survey: HostSurvey) -> Parameters | None:
             environment={DELETE_ENABLED: str(settings.deletes).lower(), **(TLS if tls else {})},
             volumes={settings.directory: STORAGE} if settings.directory else {},
         )
-        return parameters | _allowed(step.fitted(container, settings, survey.docker_output), container, survey)
+        return parameters | _allowed(step.fitted(container, settings, host), container, host)
     return None
 
 
-def findings(host: str, survey: HostSurvey) -> Iterator[Finding]:
+def findings(host: str, survey: ContainerSurvey) -> Iterator[Finding]:
     """Yield why `registry.data_dir` has no value from a host, and the further registries that run there."""
-    for number, (_, settings) in enumerate(_registries(survey)):
+    for number, settings in enumerate(survey.registries):
         if number:
             hint = "the parameters describe one registry: check that `registry.container` names the right one"
             yield Finding(host, "7.3: a further registry", settings.container, hint, Severity.WARNING)
@@ -61,11 +92,12 @@ def findings(host: str, survey: HostSurvey) -> Iterator[Finding]:
             yield Finding(host, "7.3: no directory with the registry's images", settings.problem, hint, severity)
 
 
-def _registries(survey: HostSurvey) -> list[tuple[Mapping[str, Any], RegistrySettings]]:
+def _registries(host: HostFacts, containers: Sequence[Inspected]) -> list[tuple[Inspected, RegistrySettings]]:
     """Return the containers that have the image or the configuration of a registry, pull-through caches last."""
     registries = []
-    for container in survey.containers:
-        settings = RegistrySettings.read(container, survey.docker_output)
+    host.load(map(config_file, containers))
+    for container in containers:
+        settings = RegistrySettings.of(host, container)
         if _last_name(container) == "registry" or ("version" in settings.configured and settings.kind("storage")):
             registries.append((container, settings))
     return sorted(registries, key=lambda pair: bool(pair[1].value("proxy", "remoteurl")))
@@ -75,29 +107,28 @@ def _ports(parameters: Parameters) -> dict[int, int]:
     return {parameters["port"]: parameters["container_port"]} if parameters["port"] else {}
 
 
-def _allowed(step: ServiceContainer, container: Mapping[str, Any], survey: HostSurvey) -> Parameters:
-    names = step.foreign(container, survey.docker_output)
+def _allowed(step: ServiceContainer, container: Inspected, host: HostFacts) -> Parameters:
+    names = step.foreign(container, host)
     return {"allowed_settings": names} if names else {}
 
 
-def web_ui(survey: HostSurvey) -> Parameters | None:
-    """Return the section `registry_web` for the web UI on a host, with the tag of its `image`; None without one."""
-    for container in survey.containers:
+def _web_ui(host: HostFacts, containers: Sequence[Inspected]) -> Parameters | None:
+    for container in containers:
         environment = variables(container["Config"])
         if _last_name(container) == "docker-registry-web" or {"REGISTRY_URL", "REGISTRY_HOST"} & environment.keys():
             generation = "url" if "REGISTRY_URL" in environment else "host_port"
             parameters = _published(container, 8080) | {"variables": generation}
             step = ServiceContainer("registry-web", parameters["image"], _ports(parameters), managed=MANAGED)
-            return parameters | _allowed(step, container, survey)
+            return parameters | _allowed(step, container, host)
     return None
 
 
-def _last_name(container: Mapping[str, Any]) -> str:
+def _last_name(container: Inspected) -> str:
     """Return the last part of the name of a container's image, without registry and tag."""
     return repository(familiar(container["Config"]["Image"])).rpartition("/")[2]
 
 
-def _published(container: Mapping[str, Any], usual: int) -> Parameters:
+def _published(container: Inspected, usual: int) -> Parameters:
     """Return name, image and ports of a container. `usual`: the port in the container if it publishes several."""
     bindings = (container["HostConfig"].get("PortBindings") or {}).items()
     ports = {

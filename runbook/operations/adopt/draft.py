@@ -10,7 +10,6 @@ from typing import Any, TypeVar
 from pydantic import BaseModel
 
 from runbook.findings import Finding
-from runbook.operations.adopt import containers
 from runbook.operations.adopt.discovery import Discovery, members, unique_names
 from runbook.operations.adopt.survey import UNITS, HostSurvey
 from runbook.site import ROLES, Role
@@ -106,8 +105,8 @@ def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Ite
     runs: dict[Role, bool] = {
         **{role: survey.runs(role) for role in UNITS},
         "zookeeper": is_member,
-        "registry": containers.registry(survey) is not None,
-        "registry_web": containers.web_ui(survey) is not None,
+        "registry": survey.containers.registry is not None,
+        "registry_web": survey.containers.web_ui is not None,
     }
     yield from (role for role in ROLES if runs[role] or role in listed)
 

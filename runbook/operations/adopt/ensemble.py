@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping
 from runbook.findings import Finding
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
 from runbook.operations.adopt.survey import HostSurvey
-from runbook.remote.probes import values
 from runbook.services.zookeeper.config import ServerLine, foreign_properties, foreign_settings
 from runbook.site.schema import SiteParameters
 
@@ -53,7 +52,7 @@ def zookeeper(draft: Draft) -> Section:
     return {
         **directories,
         "user": _user(asked.values()),
-        "start_at_boot": bool(asked) and all("start_at_boot" in survey.facts for survey in asked.values()),
+        "start_at_boot": bool(asked) and all(survey.member.start_at_boot for survey in asked.values()),
         "client_port": setting("client_port", "clientPort", client_port),
         "quorum_port": quorum_port,
         "election_port": election_port,
@@ -67,7 +66,7 @@ def zookeeper(draft: Draft) -> Section:
 
 def _user(surveys: Iterable[HostSurvey]) -> str | None:
     """Return the user of the running members. None if it is root, or if they differ: then each keeps its own."""
-    users = {survey.facts["zookeeper_user"] for survey in surveys if "zookeeper_user" in survey.facts}
+    users = {survey.member.user for survey in surveys if survey.member.user}
     return users.pop() if len(users) == 1 and "root" not in users else None
 
 
@@ -77,7 +76,7 @@ def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
     for position, host in enumerate(ensemble, start=1):
         number = _listed_id(host, draft.having("zookeeper").values())
         if number is None and host.survey:  # a single member has no lines `server.N`
-            number = int(host.survey.facts.get("myid") or position)
+            number = int(host.survey.member.myid or position)
         server = servers.get(number or 0)
         observer = server is not None and server.observer
         if number not in (None, position):
@@ -100,14 +99,13 @@ def _listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
 
 def _paths(survey: HostSurvey) -> dict[str, str]:
     """Return the directories of a host's ZooKeeper by parameter; empty if they are unknown."""
-    output, member = survey.facts, survey.member
-    homes = values(survey.output, "home")
+    member, homes = survey.member, survey.member.homes
     log_dir = re.search(r"-Dzookeeper\.log\.dir=(.+?)(?= -[-A-Za-z]| org\.apache\.| *$)", member.command)
     paths = {
         "home": next((home for home in homes if f"{home}/" in member.command), "".join(homes[:1])),
-        "conf_dir": posixpath.dirname(output.get("conf", "")),
+        "conf_dir": member.conf_dir,
         "data_dir": member.config.values.get("dataDir", ""),
         "log_dir": log_dir[1] if log_dir else "",
-        "pid_dir": output.get("pid_dir", ""),
+        "pid_dir": member.pid_dir,
     }
     return {name: posixpath.normpath(path) if path.startswith("/") else "" for name, path in paths.items()}

@@ -39,12 +39,12 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             evidence = "LIBPROCESS_IP is not set: the masters may get a loopback address"
             yield host, "4.2: Marathon has no address for the masters", evidence, "run chapter 4, which sets it"
     for host, survey in draft.having("registry").items():
-        if not (containers.registry(survey) or {}).get("delete_enabled"):
+        if not (survey.containers.registry or {}).get("delete_enabled"):
             evidence = "the first of the two commands `docker run --name registry` was used"
             hint = "set registry.delete_enabled: true, and run chapter 7"
             yield host, "7.3: the registry refuses deletions", evidence, hint
     for host, survey in draft.having("registry_web").items():
-        name = (containers.web_ui(survey) or {}).get("container", "")
+        name = (survey.containers.web_ui or {}).get("container", "")
         if containers.is_generated(name):
             hint = "set registry_web.container to another name, and run chapter 8"
             yield host, "8.2: the web UI has a generated name", name, hint

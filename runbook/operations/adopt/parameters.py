@@ -26,7 +26,6 @@ from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.apps import App, hosts_of
 from runbook.services.marathon.steps import PORT
 from runbook.services.mesos.flags import runs_docker
-from runbook.services.versions.docker_package import installed_docker
 from runbook.site import ROLES
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
@@ -142,9 +141,7 @@ def _artifact(draft: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Se
 
 def _docker(draft: Draft) -> Section:
     """Return the section `docker`, with the installed version: a later one would restart Docker."""
-    installed = {
-        host: installed_docker(survey.output) or (None, None) for host, survey in draft.having("docker").items()
-    }
+    installed = {host: survey.docker or (None, None) for host, survey in draft.having("docker").items()}
     return {
         "package": draft.common("docker.package", {host: package for host, (package, _) in installed.items()}),
         "version": draft.common("docker.version", {host: version for host, (_, version) in installed.items()}),
@@ -167,7 +164,7 @@ def _containers(draft: Draft) -> dict[str, str]:
     """Add the registry and its web UI. Return the tags of their images."""
     images = {}
     for host, survey in draft.having("registry").items():
-        draft.findings += containers.findings(host, survey)
+        draft.findings += containers.findings(host, survey.containers)
     for role, read in (("registry", containers.registry), ("registry_web", containers.web_ui)):
         for survey in draft.having().values():
             if role not in draft.data and (parameters := read(survey)):

@@ -1,0 +1,88 @@
+"""The ZooKeeper of a host, found without parameters. Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from runbook.facts import HostFacts
+from runbook.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
+from runbook.facts.processes import ProcessDetails
+from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.member import ConfigFiles, server_processes
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT
+
+_CONF_DIR = "/etc/zookeeper/conf"
+_HOMES = (
+    "/usr/hdp/[0-9]*/zookeeper",
+    "/opt/*zookeeper*",
+    "/usr/local/*zookeeper*",
+    "/usr/lib/zookeeper",
+    "/usr/share/zookeeper",
+)
+_PID_FILE = "zookeeper_server.pid"
+
+
+@dataclass(frozen=True)
+class MemberSurvey:
+    """A ZooKeeper. `pid` is 0 if none runs, and each text is empty if the host does not show it.
+
+    config: zoo.cfg with its dynamic file. homes: the directories that have bin/zkServer.sh.
+    """
+
+    pid: int = 0
+    command: str = field(default="", repr=False)
+    user: str = ""
+    config: ZooCfg = field(default_factory=lambda: ZooCfg(""))
+    conf_dir: str = ""
+    pid_dir: str = ""
+    myid: str = ""
+    homes: tuple[str, ...] = ()
+    start_at_boot: bool = False
+
+    @classmethod
+    def read(cls, host: HostFacts) -> MemberSurvey:
+        """Read the newest server of a host; without one, the usual zoo.cfg. Raises FactUnknown."""
+        processes = server_processes(host)
+        process = processes[-1] if processes else ProcessDetails(0, user="")
+        path = posixpath.join(process.directory, process.arguments[-1]) if processes else f"{_CONF_DIR}/zoo.cfg"
+        homes = [*(file.path for pattern in _HOMES for file in matching_files(host, pattern)), *_class_path(process)]
+        config, conf_dir, pid_dir, myid = ZooCfg(""), "", "", ""
+        if path.startswith("/") and (static := ConfigFiles(host, path).static) is not None:
+            config = static
+            if dynamic := static.values.get("dynamicConfigFile"):
+                config = static.joined(ConfigFiles(host, _absolute(process, dynamic)).static)
+            # zkServer.sh names the directory through a link in its home.
+            conf_dir, usual = host.existing([RealPath(posixpath.dirname(path)), RealPath(_CONF_DIR)])
+            homes.append(posixpath.dirname(conf_dir))
+            if conf_dir == usual:
+                conf_dir = _CONF_DIR
+            data_dir = _absolute(process, static.values.get("dataDir", ""))
+            pid_dir = _pid_dir(host, process.pid, data_dir)
+            myid = re.sub("[^0-9]", "", (text_of(host, f"{data_dir}/myid") or "").partition("\n")[0])
+        scripts = host.existing(PathStatus(f"{home}/bin/zkServer.sh") for home in dict.fromkeys(homes))
+        homes = [script.path.removesuffix("/bin/zkServer.sh") for script in scripts if script.mode & 0o111]
+        units = matching_files(host, f"/etc/systemd/system/*.wants/{UNIT}")
+        is_enabled = any(OWN_UNIT in (text_of(host, unit.path) or "").split("\n") for unit in units)
+        return cls(
+            process.pid, process.command, process.user, config, conf_dir, pid_dir, myid, tuple(homes), is_enabled
+        )
+
+
+def _absolute(process: ProcessDetails, path: str) -> str:
+    return posixpath.join(process.directory or "/", path)
+
+
+def _class_path(process: ProcessDetails) -> Iterator[str]:
+    """Yield the directories that the class path suggests as the home."""
+    for entry in sorted(":".join(process.arguments).split(":")):
+        if match := re.fullmatch(r"(/.*?)(/bin/[.][.])?(/lib)?/[^/]*(jar|[*])", entry):
+            yield match[1]
+
+
+def _pid_dir(host: HostFacts, pid: int, data_dir: str) -> str:
+    files = [FileText(f"{directory}/{_PID_FILE}") for directory in ("/run/zookeeper", "/var/run/zookeeper", data_dir)]
+    own = (file for file in host.existing(files) if file.kind == "file" and file.text.strip() == str(pid))
+    return next((posixpath.dirname(file.path) for file in own), "")
