@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from local_host import ME, MY_GROUP, PRESENT, SHELLS, LocalHost
 from marathon_answers import in_11, in_15
+from model_host import ModelHost
 from mysql_site import PASSWORD, ROOT_PASSWORD, SECRETS, site
 
 from runbook.errors import ParameterError, SecretError
@@ -146,9 +147,9 @@ def test_host_gets_image_directory_and_files_that_only_root_can_read() -> None:
 
 def test_plan_contains_no_password() -> None:
     *_, root, user, _ = preparation(site())
-    for state in ("kind=absent\n", "kind=file\nmode=600\nowner=root\nuid=0\ngroup=root\ngid=0\nsize=3\nsha256=abc\n"):
-        for step in (root, user):
-            change = step.plan(state)
+    for step in (root, user):
+        for host in (ModelHost(), ModelHost().write(step.path, "old", mode=0o600)):
+            change = host.plan(step)
             assert change is not None
             assert change.diff.startswith("(secret content)")
             assert "heron" not in repr(change)
