@@ -397,22 +397,3 @@ def _voter(line: str) -> tuple[object, bool] | None:
     """Return the part of a line `server.N` that `conf` reports: addresses, and whether it is an observer."""
     server = ServerLine.parse(line)
     return None if server is None else (server.addresses, server.observer)
-
-
-SETTING = r"""
-setting() {  # NAME FILE: its value; of a line that is continued, the part in the first line
-  grep -qF -e "$1" "$2" || return 0
-  tr '\r' '\n' < "$2" | sed -n -E "s/^[[:blank:]]*$1([[:blank:]]*[=:][[:blank:]]*|[[:blank:]]+)//p" | tail -n 1 |
-    sed -E 's/[[:space:]]+$//; s/\\(.)/\1/g'
-}
-absolute() {
-  if [ "${1#/}" != "$1" ]; then printf '%s\n' "$1"; return; fi
-  printf '%s\n' "$(readlink "/proc/$(cat "$pids" 2>/dev/null)/cwd" || pwd)/$1"
-}
-resolve() { ( cd -P -- "$(absolute "$1")" && pwd -P ) 2>/dev/null; }
-"""
-"""Defines the sh functions `setting NAME FILE`, `absolute PATH` and `resolve DIRECTORY` (which follows links).
-
-A relative path starts in the working directory of the ZooKeeper process whose id is in the file `$pids`, or else in the
-current directory.
-"""

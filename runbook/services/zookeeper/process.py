@@ -92,12 +92,3 @@ def functions(site: Site) -> str:
 def make_directory(path: str, owner: str) -> str:
     """Return the sh command that creates a directory if it is missing. `owner` is already quoted."""
     return f"[ -d {quote(path)} ] || {{ mkdir -p {quote(path)} && chown {owner} {quote(path)}; }}"
-
-
-JAVA = r"""
-has_java() {
-  grep -qsE '^[^#]*JAVA_HOME=' "$1/zookeeper-env.sh" "$1/java.env" ||
-    (PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin; command -v java >/dev/null)
-}
-"""
-"""Defines the sh function `has_java CONF_DIR`: whether zkServer.sh finds Java without the variables of a login."""

@@ -224,11 +224,3 @@ class MemberReport:
     def complaints(self) -> tuple[str, ...]:
         """The warnings and errors in the logs since the last start."""
         return complaints(self.facts, self.site.zookeeper.log_dir)
-
-
-ENVIRONMENT = r"""
-sed -n -e 's/^[[:space:]]*\(export[[:space:]]\{{1,\}}\)\{{0,1\}}ZOOPIDFILE=/zookeeper_env=ZOOPIDFILE /p' \
-  -e 's/^[[:space:]]*\(export[[:space:]]\{{1,\}}\)\{{0,1\}}ZOO_LOG_DIR=/zookeeper_env=ZOO_LOG_DIR /p' \
-  {conf}/zookeeper-env.sh 2>/dev/null
-"""
-"""Prints the variables for zkServer.sh in zookeeper-env.sh, in order."""

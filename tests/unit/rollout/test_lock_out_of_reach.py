@@ -36,7 +36,7 @@ def fleet(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fleet]:
     monkeypatch.setattr(serving, "DEADLINE", 120.0)
     with running(tmp_path, 3) as started:
         for server in started.servers.values():
-            server.program("ss", ":")
+            server.program("ss", "echo Netid")
         yield started
 
 

@@ -24,6 +24,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
+from model_host import ModelHost
 from test_backup import FORMAT_1
 from test_backup_apps import saved
 
@@ -401,10 +402,10 @@ def test_an_instance_that_starts_before_the_block_ends_the_restore(
 
 def test_chapter_4_plans_no_start_of_a_blocked_unit(part: MarathonZnodes) -> None:
     service = steps.service(part.site, part.site.hosts[0])
-    state = "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=enabled\nlaunch=\n"
-    assert service.plan(state)
+    host = ModelHost().unit("marathon")
+    assert host.plan(service)
     with pytest.raises(StepFailed, match="blocks its start"):
-        service.plan(f"{state}restoring=yes\n")
+        host.write(restore_guard.DROP_IN, "").plan(service)
 
 
 def test_a_state_without_apps_and_tasks_is_empty(zookeeper: KazooClient, part: MarathonZnodes, tmp_path: Path) -> None:
