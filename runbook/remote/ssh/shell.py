@@ -105,13 +105,15 @@ class Piece:
     """A part of a script. `key` identifies its output. If a piece with `must_succeed` fails, the script ends.
 
     The output is sent while the piece runs. Only the standard output of a `short` piece, such as a probe, is sent in
-    one packet when the piece ends, with exactly one newline at its end.
+    one packet when the piece ends, with exactly one newline at its end. `setup` is sh text that runs first, in the
+    parent shell: the variables that it sets remain for the later pieces.
     """
 
     key: str
     text: str
     must_succeed: bool = False
     short: bool = False
+    setup: str = ""
 
 
 @dataclass
@@ -162,6 +164,7 @@ def compose(pieces: Iterable[Piece], marker: str, prologue: str = "") -> str:
     marks = [f'"begin {piece.key}"' for piece in pieces] + ["done"]
     parts = [_PRELUDE.format(marker=marker, prologue=prologue.rstrip("\n")), f"_mark {marks[0]}\n"]
     for piece, following in zip(pieces, marks[1:], strict=True):
+        parts.append(piece.setup)
         parts.append((_AT_ITS_END if piece.short else _AT_ONCE).format(text=piece.text.rstrip("\n")))
         if piece.must_succeed:
             parts.append(_STOP_ON_FAILURE.format(key=piece.key))
