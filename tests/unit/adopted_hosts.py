@@ -2,120 +2,107 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
-from local_host import encoded
+from container_hosts import with_containers
+from model_daemons import install_marathon, install_mesos, start
+from model_host import ModelHost
+from model_system import networked
 
+from runbook.facts.files import FileDigest
+from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.operations.adopt.discovery import Access, Discovery, members
-from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, daemon_steps
+from runbook.operations.adopt.survey import HostSurvey, daemon_steps
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.flags import MASTER, SLAVE, master_flags, slave_flags
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.registry.steps import STORAGE
 from runbook.services.syslog.steps import rules
-from runbook.services.zookeeper.config import server_lines
+from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import HostParameters, Site
 
-STEPS = daemon_steps(Access().site(["198.51.100.11"]))
-ACTIVE = "LoadState=loaded\nActiveState=active"
+PRELIMINARY = Access().site(["198.51.100.11"])
+STEPS = daemon_steps(PRELIMINARY)
+Edit = Callable[[ModelHost], object]
 
 
-def discovery(site: Site, **changes: Mapping[str, str]) -> Discovery:
-    """Return what `discover` finds. `changes`: texts to replace in the output of a host, by its name."""
-    found = Discovery([survey(site, host, changes.get(host.name, {})) for host in site.hosts])
+def discovery(site: Site, **changes: Edit) -> Discovery:
+    """Return what `discover` finds. `changes`: what to do to a host before its daemons start, by its name."""
+    found = Discovery([survey(site, host, changes.get(host.name)) for host in site.hosts])
     found.announce(members(found.surveys), "zookeeper")
     return found
 
 
-def survey(site: Site, host: HostParameters, changes: Mapping[str, str]) -> HostSurvey:
-    def changed(text: str) -> str:
-        for old, new in changes.items():
-            text = text.replace(old, new)
-        return text
+def replacing(texts: Mapping[str, str]) -> Edit:
+    """Return the edit that replaces texts in all files of a host."""
 
-    states = {MASTER: _master(site, host), SLAVE: _slave(site, host), "marathon": _marathon(site, host)}
-    states["docker"] = ACTIVE if "docker" in host.roles else ""
-    daemons = {name: DaemonSurvey.read(STEPS[name], changed(f"launch=read\n{state}")) for name, state in states.items()}
-    containers = "".join(f"container={json.dumps(container)}\n" for container in _containers(site, host))
-    config = encoded(f"version: 0.1\nstorage: {{filesystem: {{rootdirectory: {STORAGE}}}}}\n")
-    containers += f"registry_config={site.registry.container} {config} /etc/docker/registry/config.yml\n"
-    return HostSurvey(host.address, changed(_host(site, host)), daemons, changed(containers))
+    def edit(model: ModelHost) -> None:
+        for path, file in list(model.files.items()):
+            for old, new in texts.items():
+                if old.encode() in (file.content or b""):
+                    model.write(path, model.files[path].text.replace(old, new), mode=file.mode)
+
+    return edit
 
 
-def _host(site: Site, host: HostParameters) -> str:
+def survey(site: Site, host: HostParameters, edit: Edit | None = None) -> HostSurvey:
+    model = networked(with_containers(*_containers(site, host), images={}), ip_of(host))
+    model.name = host.name
+    model.install("mesos", site.mesos.version).install("marathon", site.marathon.version)
+    model.install(site.docker.package, "1.11.1-1.el7.centos")
+    model.write("/etc/mesos/zk", f"{site.mesos_zk}\n").write(site.syslog.config, rules(site))
+    model.write(f"/var/lib/runbook/artifacts/{'a' * 64}/marathon.rpm", "")
+    model.given |= {FileDigest: "a" * 64, RpmFile: PackageVersion("marathon", site.marathon.version)}
+    if "docker" in host.roles:
+        model.unit("docker", 7).run(7, "/usr/bin/dockerd")
+    installers = {"zookeeper": _zookeeper, "mesos_master": _master, "mesos_slave": _slave, "marathon": _marathon}
+    for role in installers.keys() & host.roles:
+        installers[role](model, site, host)
+    if edit is not None:
+        edit(model)
+    for unit in model.units.keys() & {MASTER, SLAVE, "marathon"}:
+        start(model, unit)
+    return HostSurvey.read(PRELIMINARY, host.address, model.facts())
+
+
+def _zookeeper(model: ModelHost, site: Site, host: HostParameters) -> None:
     zookeeper = site.zookeeper
-    lines = [
-        f"hostname={host.name}",
-        "address=127.0.0.1",
-        f"address={ip_of(host)}",
-        "address=172.17.0.1",
-        "bridge=172.17.0.1",
-        f"package=mesos {site.mesos.version}",
-        f"package=marathon {site.marathon.version}",
-        f"docker_rpm={site.docker.package} 1.11.1-1.el7.centos",
-        f"zk={site.mesos_zk}",
-        f"rpm={'a' * 64} marathon {site.marathon.version} /var/lib/runbook/artifacts/{'a' * 64}/marathon.rpm",
-        f"rules={encoded(rules(site))} {site.syslog.config}",
-    ]
-    if "zookeeper" in host.roles:
-        settings = {
-            "tickTime": zookeeper.tick_time,
-            "initLimit": zookeeper.init_limit,
-            "syncLimit": zookeeper.sync_limit,
-            "dataDir": zookeeper.data_dir,
-            "clientPort": zookeeper.client_port,
-            "autopurge.purgeInterval": 24,
-            **server_lines(site),
-        }
-        config = "".join(f"{key}={value}\n" for key, value in settings.items())
-        lines += [
-            f"home={zookeeper.home}",
-            "pid=77",
-            f"command=java -Dzookeeper.log.dir={zookeeper.log_dir} -cp {zookeeper.home}/bin/../x.jar QuorumPeerMain",
-            f"conf={zookeeper.conf_dir}/zoo.cfg",
-            f"cfg={encoded(config)}",
-            f"pid_dir={zookeeper.pid_dir}",
-            f"myid={host.myid}",
-        ]
-    return "\n".join([*lines, ""])
+    settings = {
+        "tickTime": zookeeper.tick_time,
+        "initLimit": zookeeper.init_limit,
+        "syncLimit": zookeeper.sync_limit,
+        "dataDir": zookeeper.data_dir,
+        "clientPort": zookeeper.client_port,
+        "autopurge.purgeInterval": 24,
+        **server_lines(site),
+    }
+    config = f"{zookeeper.conf_dir}/zoo.cfg"
+    model.write(config, "".join(f"{key}={value}\n" for key, value in settings.items()))
+    model.write(f"{zookeeper.home}/bin/zkServer.sh", "", mode=0o755)
+    model.write(f"{zookeeper.pid_dir}/zookeeper_server.pid", "77").write(f"{zookeeper.data_dir}/myid", f"{host.myid}\n")
+    options = (f"-Dzookeeper.log.dir={zookeeper.log_dir}", "-cp", f"{zookeeper.home}/bin/../x.jar")
+    model.run(77, "java", *options, PROCESS, config)
 
 
-def _files(flags: Mapping[str, str | None], **variables: tuple[str, str]) -> str:
-    """Return what the probe of flags prints. `variables`: file and value by name."""
-    lines = [ACTIVE, *(f"given={name} {value}" for name, value in flags.items() if value is not None)]
-    lines += [f"assigned={file} {name}" for name, (file, _) in variables.items()]
-    lines += [f"variable={file} {name} {value}" for name, (file, value) in variables.items()]
-    return "\n".join([*lines, "sourced=yes", ""])
-
-
-def _master(site: Site, host: HostParameters) -> str:
-    if "mesos_master" not in host.roles:
-        return ""
+def _master(model: ModelHost, site: Site, host: HostParameters) -> None:
     flags = master_flags(site, host)
     port, zk, logs = (flags.pop(name) for name in ("port", "zk", "log_dir"))
-    own = "/etc/default/mesos-master"
-    return _files(flags, LOGS=("/etc/default/mesos", logs), PORT=(own, port), ZK=(own, zk))
+    install_mesos(model, MASTER, flags, {"PORT": port, "ZK": zk}, common={"LOGS": logs}, version=site.mesos.version)
 
 
-def _slave(site: Site, host: HostParameters) -> str:
-    if "mesos_slave" not in host.roles:
-        return ""
-    own = "/etc/default/mesos-slave"
-    flags = slave_flags(site, host, docker=True)
-    return _files(flags, LOGS=("/etc/default/mesos", site.mesos.master.log_dir), MASTER=(own, site.mesos_zk))
+def _slave(model: ModelHost, site: Site, host: HostParameters) -> None:
+    flags, common = slave_flags(site, host, docker=True), {"LOGS": site.mesos.master.log_dir}
+    install_mesos(model, SLAVE, flags, {"MASTER": site.mesos_zk}, common=common, version=site.mesos.version)
 
 
-def _marathon(site: Site, host: HostParameters) -> str:
-    if "marathon" not in host.roles:
-        return ""
+def _marathon(model: ModelHost, site: Site, host: HostParameters) -> None:
     flags = {"master": site.mesos_zk, "zk": site.marathon_zk, "hostname": host.address}
-    port, file = site.marathon.libprocess_port, "/etc/default/marathon"
-    variables = {"LIBPROCESS_IP": (file, host.address)} | ({"LIBPROCESS_PORT": (file, str(port))} if port else {})
+    port = site.marathon.libprocess_port
+    variables = {"LIBPROCESS_IP": host.address} | ({"LIBPROCESS_PORT": str(port)} if port else {})
     http_port = None if site.marathon.http_port == 8080 else str(site.marathon.http_port)
-    return _files({**flags, "http_port": http_port}, **variables)
+    install_marathon(model, {**flags, "http_port": http_port}, variables, version=site.marathon.version)
 
 
 def _containers(site: Site, host: HostParameters) -> list[dict[str, Any]]:
@@ -138,6 +125,7 @@ def _container(name: str, image: str, port: int, inside: int) -> dict[str, Any]:
     return {
         "Id": name,
         "Image": "sha256:0",
+        "State": {"Running": True},
         "Name": f"/{name}",
         "Config": {"Image": image},
         "HostConfig": {"PortBindings": bindings, "RestartPolicy": {"Name": "always"}},

@@ -84,7 +84,7 @@ def only_loopback_hosts_explain_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """Treat hosts and masters at made-up addresses as silent, and keep no machine's report for the next test."""
     report, state = addresses._resolved_on, host_names._leader_state
 
-    def local_report(resolver: str, login: Login, names: tuple[str, ...]) -> str | None:
+    def local_report(resolver: str, login: Login, names: tuple[str, ...]) -> object:
         return report(resolver, login, names) if is_relative(login.address) else None
 
     def local_state(site: Site) -> object:

@@ -165,11 +165,12 @@ def _containers(draft: Draft) -> dict[str, str]:
     images = {}
     for host, survey in draft.having("registry").items():
         draft.findings += containers.findings(host, survey.containers)
-    for role, read in (("registry", containers.registry), ("registry_web", containers.web_ui)):
+    for role in ("registry", "registry_web"):
         for survey in draft.having().values():
-            if role not in draft.data and (parameters := read(survey)):
-                images[role] = parameters.pop("image")
-                draft.data[role] = parameters
+            section = survey.containers.registry if role == "registry" else survey.containers.web_ui
+            if role not in draft.data and section:
+                draft.data[role] = dict(section)
+                images[role] = draft.data[role].pop("image")
     return images
 
 

@@ -16,8 +16,11 @@ import pytest
 import scripts_sent
 from centos7_lint import commands
 from local_host import LocalHost, write_program
+from model_host import ModelHost
+from model_system import GB, disk
 
 from runbook.errors import ParameterError
+from runbook.facts.disks import Disk
 from runbook.remote.hosts import Output
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.start_script import Shell
@@ -164,6 +167,6 @@ def test_the_order_of_rules_is_read(host: LocalHost, tmp_path: Path, monkeypatch
 
 def test_two_mount_points_that_begin_alike_are_two_disks() -> None:
     site = site_with(zookeeper={"data_dir": "/disk 1/data", "log_dir": "/disk 2/logs"})
-    output = output_of("disk=0 /disk 1 /disk 1/data\ndisk=99999999 /disk 2 /disk 2/logs\n")
-    finding = checks._disk(site, HostReport(site.hosts[0], output, {}))
+    host = ModelHost(given={Disk: disk(99 * GB, "/disk 2"), Disk("/disk 1/data"): disk(0, "/disk 1")})
+    finding = checks._disk(site, HostReport(site.hosts[0], Output(status=0), host.facts(), {}))
     assert finding.evidence == "0.0 GB free at /disk 1, 1 GB required"

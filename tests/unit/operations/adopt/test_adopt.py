@@ -3,33 +3,39 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from adopted_hosts import apps, discovery
+from adopted_hosts import PRELIMINARY, Edit, apps, discovery, replacing
 from click.testing import CliRunner, Result
-from drift_host import moved
+from container_hosts import without_docker
 from fleet import Fleet
-from local_host import LocalHost, encoded, write_program
+from model_docker import HUNG, silenced
+from model_host import ModelHost, on_models
+from model_system import networked
 
 from runbook.cli import main
+from runbook.facts.containers import InspectedContainer
+from runbook.facts.files import RealPath
+from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.findings import Finding
-from runbook.operations.adopt.adoption import accepted
+from runbook.operations.adopt.adoption import _unanswered, accepted
 from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
 from runbook.operations.adopt.differences import _calls, findings_of
 from runbook.operations.adopt.discovery import Access, unique_names
 from runbook.operations.adopt.draft import Draft
+from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.mistakes import mistakes
 from runbook.operations.adopt.parameters import parameters
-from runbook.operations.adopt.survey import HOST, HostSurvey, zookeeper_url
+from runbook.operations.adopt.survey import HostSurvey, zookeeper_url
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.ssh.shell import Piece
 from runbook.secrets import references
 from runbook.services.marathon.apps import differences
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.site import Site
 
 PATH = Path("/srv/test.yml")
@@ -79,7 +85,7 @@ apps:
 """
 
 
-def read(site: Site, running: list[dict[str, Any]] | None = None, **changes: dict[str, str]) -> Draft:
+def read(site: Site, running: list[dict[str, Any]] | None = None, **changes: Edit) -> Draft:
     ssh = site.ssh if site.ssh.user != "root" else None
     access = Access("deploy", 22, Path("/srv/key"), Path("/srv/known"), "env:RUNBOOK_SUDO") if ssh else Access()
     return parameters(discovery(site, **changes), access, "test", apps(site) if running is None else running)
@@ -108,18 +114,14 @@ def causes(findings: list[Finding]) -> set[str]:
 
 
 def test_mistakes_of_the_document_are_named_with_their_sections() -> None:
-    draft = read(
-        Site.parse(DEFAULTS + IMAGES, PATH),
-        node1={
-            "given=containerizers docker,mesos\n": "",
-            "given=work_dir /var/lib/mesos\n": "",
-            "ports:[8401-8599,8601-9100]": "ports:[8400-9100]",
-            "LIBPROCESS_IP": "OTHER",
-            "DELETE_ENABLED=true": "DELETE_ENABLED=false",
-            '"/registry-web"': '"/jolly_hopper"',
-            "registry:2.3.0": "registry:latest",
-        },
-    )
+    def as_documented(host: ModelHost) -> None:
+        del host.files["/etc/mesos-slave/containerizers"], host.files["/etc/mesos-slave/work_dir"]
+        replacing({"ports:[8401-8599,8601-9100]": "ports:[8400-9100]", "LIBPROCESS_IP": "OTHER"})(host)
+        registry, web = (host.facts().need(InspectedContainer(name)).inspected for name in ("registry", "registry-web"))
+        registry["Config"] = {"Image": "registry:latest", "Env": ["REGISTRY_STORAGE_DELETE_ENABLED=false"]}
+        web["Name"] = "/jolly_hopper"
+
+    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node1=as_documented)
     assert {finding.cause.partition(":")[0] for finding in mistakes(draft)} == {"5", "3.2", "4.2", "7.3", "8.2"}
     assert draft.data["registry"] == {"delete_enabled": False}
     assert draft.data["registry_web"] == {"container": "jolly_hopper"}
@@ -127,7 +129,7 @@ def test_mistakes_of_the_document_are_named_with_their_sections() -> None:
 
 
 def test_ports_of_services_are_taken_out_of_those_for_tasks() -> None:
-    documented = {"ports:[8401-8599,8601-9100]": "ports:[8400-9100]"}
+    documented = replacing({"ports:[8401-8599,8601-9100]": "ports:[8400-9100]"})
     draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node1=documented, node2=documented, node3=documented)
     assert "mesos" not in draft.data  # the rest are the ports of the default
     (finding,) = draft.findings
@@ -135,7 +137,7 @@ def test_ports_of_services_are_taken_out_of_those_for_tasks() -> None:
 
 
 def test_hosts_that_differ_are_named() -> None:
-    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node3={"given=port 5051": "given=port 5052"})
+    draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node3=replacing({"5051": "5052"}))
     (finding,) = draft.findings
     assert (finding.subject, finding.evidence) == ("node3", "mesos.slave.port is 5052, and 5051 on most hosts")
 
@@ -153,7 +155,7 @@ def test_host_that_does_not_answer_keeps_the_roles_that_others_report() -> None:
 
 
 def test_values_that_parameters_refuse_become_findings() -> None:
-    default = {"given=work_dir /var/lib/mesos": "given=work_dir /tmp/mesos"}
+    default = replacing({"/var/lib/mesos": "/tmp/mesos"})
     app = {"id": "/shop", "cmd": "one\x00two", "instances": 1}
     draft = read(Site.parse(DEFAULTS + IMAGES, PATH), [app], node1=default, node2=default, node3=default)
     _, site = accepted(draft, PATH)
@@ -169,22 +171,26 @@ def test_values_that_parameters_refuse_become_findings() -> None:
 
 def test_the_user_and_the_unit_of_zookeeper_are_read() -> None:
     site = Site.parse(DEFAULTS + IMAGES, PATH)
-    changes = {host.name: {"hostname=": "zookeeper_user=zk\nstart_at_boot=yes\nhostname="} for host in site.hosts}
+
+    def with_unit(host: ModelHost) -> None:
+        host.processes[77] = replace(host.processes[77], user="zk")
+        host.write(f"/etc/systemd/system/multi-user.target.wants/{UNIT}", f"{OWN_UNIT}\n")
+
+    changes = {host.name: with_unit for host in site.hosts}
     assert read(site, None, **changes).data["zookeeper"] == {"user": "zk", "start_at_boot": True}
-    changes["node1"] = {"hostname=": "zookeeper_user=root\nhostname="}
+    del changes["node1"]
     assert "zookeeper" not in read(site, None, **changes).data, "each member keeps its own"
 
 
 def test_members_in_a_dynamic_file_are_read() -> None:
     site = Site.parse(DEFAULTS + IMAGES, PATH)
     lines = "".join(f"server.{n}=198.51.100.1{n}:2888:3888:participant;2181\n" for n in (1, 2, 3))
-    static = encoded("tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=/var/lib/zookeeper\ndynamicConfigFile=/x\n")
-    found = discovery(site)
-    outputs = [
-        host.output.replace("cfg=", "was=") + f"cfg={static}\ndynamic={encoded(lines)}\n" for host in found.surveys
-    ]
-    surveys = [type(host)(host.login, text, host.daemons) for host, text in zip(found.surveys, outputs, strict=True)]
-    draft = parameters(type(found)(surveys), Access(), "test", [])
+    static = "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=/var/lib/zookeeper\ndynamicConfigFile=/x\n"
+
+    def dynamic(host: ModelHost) -> None:
+        host.write("/etc/zookeeper/conf/zoo.cfg", static).write("/x", lines)
+
+    draft = read(site, [], node1=dynamic, node2=dynamic, node3=dynamic)
     assert "zookeeper" not in draft.data
     assert "myid" not in draft.data["hosts"][0]
 
@@ -334,46 +340,45 @@ def test_zookeeper_url() -> None:
     assert zookeeper_url("") is None
 
 
-# the probe
+# the survey
 
 
-def test_probe_reads_the_files_of_a_host(host: LocalHost, program: Callable[[str, str], None], tmp_path: Path) -> None:
-    program("rpm", 'case "$*" in (*-qp*) echo "marathon 1.1.1-1";; (*marathon) echo 1.1.1-1;; (*) exit 1;; esac')
-    root = tmp_path / "root"
+def test_the_survey_reads_the_files_of_a_host() -> None:
+    host = networked(without_docker(), "198.51.100.11").install("marathon", "1.1.1-1")
+    host.given[RpmFile] = PackageVersion("marathon", "1.1.1-1")
     files = {
-        "etc/mesos/zk": "zk://198.51.100.11:2181,198.51.100.12:2181/mesos\n",
-        "etc/rsyslog.d/mesos.conf": "if $programname == 'mesos-master' then stop\n",
-        "etc/zookeeper/conf/zoo.cfg": f"dataDir = {root}/var/lib/zookeeper\r\ndynamicConfigFile={root}/etc/dynamic\n",
-        "etc/dynamic": "server.3=198.51.100.13:2888:3888:observer;2181\n",
-        "var/lib/zookeeper/myid": "3\n",
-        "var/lib/runbook/artifacts/0/marathon.rpm": "",
-        "usr/hdp/2.4/zookeeper/bin/zkServer.sh": "",
+        "/etc/mesos/zk": "zk://198.51.100.11:2181,198.51.100.12:2181/mesos\n",
+        "/etc/rsyslog.d/mesos.conf": "if $programname == 'mesos-master' then stop\n",
+        "/etc/zookeeper/conf/zoo.cfg": "dataDir = /var/lib/zookeeper\r\ndynamicConfigFile=/etc/dynamic\n",
+        "/etc/dynamic": "server.3=198.51.100.13:2888:3888:observer;2181\n",
+        "/var/lib/zookeeper/myid": "3\n",
+        "/var/lib/runbook/artifacts/0/marathon.rpm": "",
     }
-    for name, content in files.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(content)
-    (root / "usr/hdp/2.4/zookeeper/bin/zkServer.sh").chmod(0o755)
-    frame = host.run(Piece("host", moved(HOST, root)))["host"]
-    assert (frame.status, frame.err) == (0, "")
-    read = HostSurvey("198.51.100.11", frame.out.replace(f"{root}/", "/"))
+    for path, content in files.items():
+        host.write(path, content)
+    host.write("/usr/hdp/2.4/zookeeper/bin/zkServer.sh", "", mode=0o755)
+    read = HostSurvey.read(PRELIMINARY, "198.51.100.11", host.facts())
     assert read.ensemble == (("198.51.100.11:2181", "198.51.100.12:2181"), "/mesos")
     assert read.packages == {"marathon": "1.1.1-1"}
     assert [rpm[1:] for rpm in read.rpms] == [("marathon", "1.1.1-1", "/var/lib/runbook/artifacts/0/marathon.rpm")]
     assert list(read.rules) == ["/etc/rsyslog.d/mesos.conf"]
     assert read.member.config.servers == {"server.3": "198.51.100.13:2888:3888:observer;2181"}
-    assert (read.facts["myid"], read.facts["home"]) == ("3", "/usr/hdp/2.4/zookeeper")
+    assert (read.member.myid, read.member.homes) == ("3", ("/usr/hdp/2.4/zookeeper",))
     assert read.has(read.hostname)
     assert read.has("127.0.0.1")
 
 
-def test_the_home_of_zookeeper_may_be_above_its_configuration(host: LocalHost, tmp_path: Path) -> None:
-    home = tmp_path.resolve() / "opt/zookeeper/current"
-    for file in (home / "conf/zoo.cfg", home / "bin/zkServer.sh"):
-        file.parent.mkdir(parents=True)
-        file.touch(0o755)
-    (tmp_path / "etc/zookeeper").mkdir(parents=True)
-    (tmp_path / "etc/zookeeper/conf").symlink_to(home / "conf")
-    assert f"home={home}" in host.run(Piece("host", moved(HOST, tmp_path)))["host"].out.splitlines()
+def test_the_home_of_zookeeper_may_be_above_its_configuration() -> None:
+    home = "/opt/zookeeper/current"
+    host = ModelHost(given={RealPath("/etc/zookeeper/conf"): f"{home}/conf"})
+    host.write("/etc/zookeeper/conf/zoo.cfg", "").write(f"{home}/bin/zkServer.sh", "", mode=0o755)
+    assert MemberSurvey.read(host.facts()).homes == (home,)
+
+
+def test_containers_that_cannot_be_read_are_named() -> None:
+    (finding,) = _unanswered(discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), [])
+    assert (finding.subject, finding.cause) == ("198.51.100.11", "the containers could not be read")
+    assert HUNG.cause in finding.evidence
 
 
 # the command
@@ -385,9 +390,8 @@ def command(fleet: Fleet, *options: str) -> Result:
     return CliRunner().invoke(main, ["adopt", server.address, *given, *options])
 
 
-def test_host_without_a_cluster_is_refused(fleet: Fleet) -> None:
-    for program in ("systemctl", "docker", "rpm", "grep"):  # grep would find the daemons of other tests in /proc
-        write_program(fleet["node1"].home / "bin", program, "exit 0" if program == "systemctl" else "exit 1")
+def test_host_without_a_cluster_is_refused(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    on_models(monkeypatch, lambda name: networked(without_docker(), "198.51.100.11"))
     output = fleet.directory / "adopted.yml"
     result = command(fleet, "--output", str(output))
     assert (result.exit_code, output.exists()) == (1, False)

@@ -8,14 +8,17 @@ from typing import Any
 
 import pytest
 from adopted_hosts import STEPS
-from local_host import encoded
+from model_host import ModelHost
 
 from runbook.errors import ServiceError
 from runbook.operations.adopt import discovery
 from runbook.operations.adopt.draft import Draft
+from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
 from runbook.remote.hosts import Hosts
+from runbook.services.common.machines import MachineReport
+from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import Site
 
 IPS = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
@@ -27,7 +30,7 @@ ROLES = ["zookeeper", "mesos_master", "mesos_slave"]
 def daemon(unit: str, **flags: str) -> DaemonSurvey:
     """Return a daemon that no file of the package configures."""
     words = [f"/usr/sbin/{unit}", *(f"--{name}={value}" for name, value in flags.items())]
-    return DaemonSurvey.read(STEPS[unit], "launch=read\n" + "".join(f"runs={word}\n" for word in words))
+    return DaemonSurvey.read(STEPS[unit], ModelHost().run(9, *words).facts())
 
 
 def clone(number: int, members: list[str], url: str = "", itself: str = "") -> HostSurvey:
@@ -35,15 +38,14 @@ def clone(number: int, members: list[str], url: str = "", itself: str = "") -> H
     ip, url = IPS[number], url or f"zk://{','.join(members)}/shop"
     servers = [itself if itself and other == number else name for other, name in enumerate(members)]
     config = "".join(f"server.{11 + other}={name}:2888:3888\n" for other, name in enumerate(servers))
-    lines = [f"hostname=node{number + 1}", "machine=0", "bridge=172.17.0.1", "zk=zk://localhost:2181/mesos"]
-    lines += [f"address={own}" for own in ("127.0.0.1", ip, SECOND[number], "172.17.0.1")]
-    lines += [f"resolves={name} {address}" for name, address in zip(ALIASES, IPS, strict=True)]
-    lines += ["resolves=self 127.0.1.1", "pid=7", "home=/opt/zookeeper", f"cfg={encoded(config)}"]
+    resolved = {name: (address,) for name, address in zip([*ALIASES, "self"], [*IPS, "127.0.1.1"], strict=True)}
+    machine = MachineReport(f"node{number + 1}", "0", (ip, SECOND[number]), ("172.17.0.1",), resolved)
+    member = MemberSurvey(7, config=ZooCfg.parse(config.encode()), homes=("/opt/zookeeper",))
     daemons = {
         "mesos-master": daemon("mesos-master", zk=url, quorum="2", ip=ip),
         "mesos-slave": daemon("mesos-slave", master=url, ip=ip, hostname=ALIASES[number], work_dir="/data/slave"),
     }
-    return HostSurvey(ip, "\n".join(lines), daemons)
+    return HostSurvey(ip, machine.hostname, machine, daemons, member, zk="zk://localhost:2181/mesos")
 
 
 @dataclass
@@ -111,7 +113,10 @@ def test_two_interfaces_are_one_host_at_the_address_of_its_slave(network: Networ
 
 def test_a_name_is_used_only_if_it_leads_to_the_same_machine_from_here(network: Network) -> None:
     network.lay_out(ALIASES)
-    network.reachable |= {"zk1": clone(0, ALIASES), "zk3": HostSurvey("zk3", "hostname=node3\naddress=192.0.2.99")}
+    network.reachable |= {
+        "zk1": clone(0, ALIASES),
+        "zk3": HostSurvey("zk3", "node3", MachineReport("node3", "", ("192.0.2.99",), (), {})),
+    }
     assert [host.address for host in adopted(IPS[1]).hosts] == ["zk1", *IPS[1:]]
 
 
@@ -160,5 +165,5 @@ def test_lists_that_could_not_be_asked_are_named(network: Network, url: str, pro
 def test_a_home_of_zookeeper_that_was_not_found_is_named(network: Network) -> None:
     network.lay_out(IPS)
     host = network.reachable[IPS[1]]
-    network.reachable[IPS[1]] = replace(host, output=host.output.replace("home=", "other="))
+    network.reachable[IPS[1]] = replace(host, member=replace(host.member, homes=()))
     assert problems(adopted(IPS[0])) == [("node2", "bin/zkServer.sh was not found")]

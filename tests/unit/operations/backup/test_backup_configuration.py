@@ -96,13 +96,18 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
 
 
+def showing(unit: Path) -> str:
+    """Return a systemctl whose stopped unit has this file."""
+    return f"printf '%s\\n' PATH=/usr/bin LoadState=loaded ActiveState=inactive FragmentPath={unit}"
+
+
 def test_start_files_are_saved_and_compared_but_not_written(
     part: ConfigurationPart, fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     etc = tmp_path
     monkeypatch.setattr(configuration, "start_files", start_files)
     monkeypatch.setattr("runbook.services.docker.restart.QUERY", LaunchQuery("inherited"))
-    fleet["node1"].program("systemctl", f"echo MainPID=0; echo FragmentPath={etc}/unit")
+    fleet["node1"].program("systemctl", showing(etc / "unit"))
     (etc / "unit").write_text(f"[Service]\nExecStart={etc}/wrapper\n")
     (etc / "wrapper").write_text(f"#!/bin/sh\n. {etc}/variables\nexec daemon\n")
     (etc / "variables").write_text("HEAP=300m\n")
@@ -124,7 +129,7 @@ def test_a_linked_wrapper_is_saved_without_the_files_of_the_kernel(
 ) -> None:
     monkeypatch.setattr(configuration, "start_files", start_files)
     monkeypatch.setattr("runbook.services.docker.restart.QUERY", LaunchQuery("inherited"))
-    fleet["node1"].program("systemctl", f"echo MainPID=0; echo FragmentPath={tmp_path}/unit")
+    fleet["node1"].program("systemctl", showing(tmp_path / "unit"))
     (tmp_path / "unit").write_text(f"[Service]\nExecStart={tmp_path}/wrapper\n")
     (tmp_path / "wrapper-2").write_text(f"#!/bin/sh\n{line}\nexec daemon --heap=300m\n")
     (tmp_path / "wrapper").symlink_to("wrapper-2")

@@ -7,6 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 from fleet import Fleet
+from model_docker import without_docker
+from model_system import with_system
 
 from runbook.errors import EndpointUnreachable
 from runbook.operations.adopt import Access
@@ -14,6 +16,7 @@ from runbook.operations.backup.addresses import save_addresses
 from runbook.remote.hosts import Output
 from runbook.services.common.daemon import addresses
 from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.machines import MachineReport
 from runbook.services.mesos.host_names import host_names
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import HostReport
@@ -21,12 +24,17 @@ from runbook.services.overview.host_report import HostReport
 INNER, OTHER, OUTER = "192.0.2.1", "192.0.2.2", "203.0.113.1"
 
 
-def answer(monkeypatch: pytest.MonkeyPatch, reports: dict[str, str]) -> None:
+def machine(*own: str, hostname: str = "", a: str = "") -> MachineReport:
+    """Return a machine with these addresses. `a`: what it resolves that name to."""
+    return MachineReport(hostname, "", own, (), {"a": (a,)} if a else {})
+
+
+def answer(monkeypatch: pytest.MonkeyPatch, reports: dict[str, MachineReport]) -> None:
     monkeypatch.setattr(addresses, "_resolved_on", lambda host, login, name: reports.get(login.address))
     monkeypatch.setattr(socket, "gethostbyname", lambda name: OUTER)
 
 
-def test_the_probe_reads_interfaces_and_names(fleet: Fleet) -> None:
+def test_the_report_has_interfaces_and_names(fleet: Fleet) -> None:
     interfaces = f"'1: lo inet 127.0.0.1/8' '2: eth0 inet {INNER}/24' '3: docker0 inet 172.17.0.1/16'"
     fleet["node1"].program("ip", f"printf '%s\\n' {interfaces}")
     fleet["node1"].program("getent", f"echo '{INNER} STREAM A.example'; echo '{INNER} DGRAM'")
@@ -37,30 +45,30 @@ def test_the_probe_reads_interfaces_and_names(fleet: Fleet) -> None:
 
 
 @pytest.mark.parametrize(
-    "report", [f"address={OTHER}\nresolves=a {INNER}", "resolves=a 127.0.1.1", f"resolves=a {OUTER}"]
+    "report", [machine(OTHER, INNER, a=INNER), machine(INNER, a="127.0.1.1"), machine(INNER, a=OUTER)]
 )
-def test_the_address_of_the_daemons_is_on_an_interface(monkeypatch: pytest.MonkeyPatch, report: str) -> None:
-    answer(monkeypatch, {"a": f"{report}\naddress={INNER}"})
+def test_the_address_of_the_daemons_is_on_an_interface(monkeypatch: pytest.MonkeyPatch, report: MachineReport) -> None:
+    answer(monkeypatch, {"a": report})
     assert addresses.ips_of(Access().site(["a"]).hosts) == {"a": INNER}
 
 
 def test_no_interface_is_guessed(monkeypatch: pytest.MonkeyPatch) -> None:
-    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a 127.0.1.1"})
+    answer(monkeypatch, {"a": machine(INNER, OTHER, a="127.0.1.1")})
     with pytest.raises(EndpointUnreachable, match="resolves to none of its interfaces"):
         addresses.ip_of(Access().site(["a"]).hosts[0])
-    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a {OTHER}"})  # following the hint
+    answer(monkeypatch, {"a": machine(INNER, OTHER, a=OTHER)})  # following the hint
     assert addresses.ip_of(Access().site(["a"]).hosts[0]) == OTHER
 
 
 def test_a_name_without_an_interface_prevents_no_backup(monkeypatch: pytest.MonkeyPatch) -> None:
-    answer(monkeypatch, {"a": f"address={INNER}\naddress={OTHER}\nresolves=a {OUTER}"})
+    answer(monkeypatch, {"a": machine(INNER, OTHER, a=OUTER)})
     writer = Mock()
     save_addresses(writer, Access().site(["a"]))
     assert writer.add_json.call_args.args[1]["a"]["ip"] == "a"
 
 
 def test_the_names_of_a_url_cost_one_login(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    fleet["node1"].program("getent", 'case $2 in (zk?) echo "192.0.2.${2#zk} STREAM";; esac')
+    fleet["node1"].program("getent", 'case $2 in (zk?) echo "192.0.2.${2#zk} STREAM";; (*) exit 2;; esac')
     logins = Mock(wraps=addresses.SshSession)
     monkeypatch.setattr(addresses, "SshSession", logins)
     for flag in ("zk", "master"):
@@ -69,7 +77,7 @@ def test_the_names_of_a_url_cost_one_login(fleet: Fleet, monkeypatch: pytest.Mon
 
 
 def test_tasks_are_matched_however_they_are_spelled(monkeypatch: pytest.MonkeyPatch) -> None:
-    answer(monkeypatch, {"b": f"hostname=b.example\naddress={OTHER}", "c": "hostname=stopped.example"})
+    answer(monkeypatch, {"b": machine(OTHER, hostname="b.example"), "c": machine(hostname="stopped.example")})
     slaves = [("Public.example", INNER), ("second", OTHER), ("b.other", OUTER), ("twin", INNER), ("twin", OTHER)]
     state = {"slaves": [{"hostname": name, "pid": f"slave(1)@{ip}:5051"} for name, ip in slaves]}
     names = host_names(Access().site([INNER, "b", "c"]), state)
@@ -79,17 +87,18 @@ def test_tasks_are_matched_however_they_are_spelled(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize(
-    ("second", "severity", "cause"),
+    ("second", "names", "severity", "cause"),
     [
-        (f"address={INNER}\nresolves=b {INNER}", "problem", "same as 192-0-2-1"),
-        (f"address={OTHER}\nresolves=b {OTHER}", "ok", "b"),  # a clone
-        (f"address={OTHER}\nresolves=b {OUTER}", "problem", OTHER),
-        (f"address={OTHER}", "problem", "not resolved"),
+        (INNER, {"b": INNER}, "problem", "same as 192-0-2-1"),
+        (OTHER, {"b": OTHER}, "ok", "b"),  # a clone
+        (OTHER, {"b": OUTER}, "problem", OTHER),
+        (OTHER, {}, "problem", "not resolved"),
     ],
 )
-def test_check_compares_machines_and_their_names(second: str, severity: str, cause: str) -> None:
+def test_check_compares_machines_and_their_names(second: str, names: dict[str, str], severity: str, cause: str) -> None:
     site = Access().site([INNER, "b"])
-    shared = "uid=0\nfirst=0\nlast=0\nmachine=0\nhostname=template\naddress=172.17.0.1\nbridge=172.17.0.1\n"
-    texts = zip(site.hosts, (f"address={INNER}", second), strict=True)
-    findings = evaluate(site, [HostReport(host, Output(shared + text, "", 0), {}) for host, text in texts])["address"]
+    models = (with_system(without_docker(), address, names=names) for address in (INNER, second))
+    clock = Output("first=0\nlast=0\n", "", 0)
+    reports = [HostReport(host, clock, model.facts(), {}) for host, model in zip(site.hosts, models, strict=True)]
+    findings = evaluate(site, reports)["address"]
     assert [(finding.severity, finding.cause) for finding in findings] == [("ok", INNER), (severity, cause)]

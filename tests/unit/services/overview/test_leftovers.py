@@ -1,17 +1,20 @@
-"""Leftovers of a manual installation, from the answers of hosts; the question runs in the shells of this machine."""
+"""Leftovers of a manual installation, on models of hosts."""
 
 from __future__ import annotations
 
-import re
-import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS, LocalHost
+from model_docker import running_docker, silenced
+from model_host import ModelHost
+from model_system import with_system
 
-from runbook.remote.hosts import Output
-from runbook.remote.ssh.shell import Piece
+from runbook.facts import Unknown
+from runbook.facts.containers import AllContainers, ListedContainer
+from runbook.facts.disks import QuickUsage
+from runbook.facts.files import RealPath
+from runbook.facts.packages import ChangedFile, ChangedFiles
+from runbook.facts.processes import WorkingDirectories
 from runbook.services.overview import leftovers
 from runbook.services.overview.leftovers import ManualLeftover
 from runbook.site import Site
@@ -23,69 +26,135 @@ SITE = Site.parse(
 )
 
 
-def reported(*lines: str) -> list[ManualLeftover]:
-    return [*leftovers.leftovers(SITE, SITE.hosts[0], Output("\n".join(lines) + "\n", "", 0))]
+RULE = 'if $programname == \'mesos-slave\' then {{\n   action(type="omfile" file="/x.log")\n{}}}\n'
+STOPPING = RULE.format("   stop\n")
+
+
+def reported(host: ModelHost, site: Site = SITE) -> list[ManualLeftover | Unknown]:
+    return [*leftovers.leftovers(site, site.hosts[0], host.facts())]
+
+
+def clean() -> ModelHost:
+    host = with_system(running_docker()).write("/etc/zookeeper/conf/zoo.cfg", "dataDir=/var/lib/zookeeper/\r\n")
+    return host.write("/etc/rsyslog.d/other.conf", "# programname mesos-slave\n*.* /var/log/messages\n")
+
+
+def with_rows(*rows: tuple[str, str, str, str]) -> ModelHost:
+    host = clean()
+    host.given[AllContainers] = tuple(
+        ListedContainer(name, name, image, "", "", status, ports) for name, image, ports, status in rows
+    )
+    return host
+
+
+def with_slave(*arguments: str, tasks: int = 0, **environment: str) -> ModelHost:
+    host = clean().mkdir("/tmp/mesos").unit("mesos-slave", 9).run(9, "mesos-slave", *arguments, environment=environment)
+    host.given |= {QuickUsage: 12 * 1024, WorkingDirectories: ("/tmp/mesos2", *["/tmp/mesos/slaves/1"] * tasks)}
+    return host
+
+
+def with_edited_unit(package: str, unit: str) -> ModelHost:
+    host = clean().install(package, "1-1")
+    directory = "/usr/lib/systemd/system"
+    host.given[ChangedFiles] = (
+        ChangedFile("S.5....T.", "c", f"{directory}/{unit}.service"),
+        ChangedFile(".......T.", "", f"{directory}/touched.service"),
+    )
+    return host
 
 
 def test_a_host_configured_by_the_chapters_has_no_leftovers() -> None:
-    assert (
-        reported(
-            "rules=stop /etc/rsyslog.d/mesos.conf",
-            "container=registry\tregistry:2.3.0\t0.0.0.0:8600->5000/tcp\tUp 3 days",
-            "container=registry-web\thyper/docker-registry-web:v0.0.4\t0.0.0.0:8400->8080/tcp\tUp 3 days",
-            "container=mesos-4c-S1.fd\tregistry:2.3.0\t\tExited (0) 3 days ago",
-            "container=shop\tshop:7\t\tUp 3 days",
-        )
-        == []
+    host = with_rows(
+        ("registry", "registry:2.3.0", "0.0.0.0:8600->5000/tcp", "Up 3 days"),
+        ("registry-web", "hyper/docker-registry-web:v0.0.4", "0.0.0.0:8400->8080/tcp", "Up 3 days"),
+        ("mesos-4c-S1.fd", "registry:2.3.0", "", "Exited (0) 3 days ago"),
+        ("shop", "shop:7", "", "Up 3 days"),
     )
+    assert reported(host.write("/etc/rsyslog.d/mesos.conf", STOPPING)) == []
 
 
 @pytest.mark.parametrize(
-    ("line", "section", "item", "use", "removal"),
+    ("host", "section", "item", "use", "removal"),
     [
-        ("myid=1", "2.2.1", "/etc/zookeeper/conf/myid (1)", "", "rm /etc/zookeeper/conf/myid"),
-        ("work_dir=12 0 /var/lib/mesos", "3", "/tmp/mesos, 12.3 kB", "", "rm -rf /tmp/mesos"),
-        ("work_dir=12 0 /tmp/mesos", "3", "/tmp/mesos", "work_dir of the slave", "rm -rf /tmp/mesos"),
-        ("work_dir=12 0 /tmp/mesos/slave", "3", "/tmp/mesos", "work_dir of the slave", "rm -rf /tmp/mesos"),
-        ("work_dir=12 2 /var/lib/mesos", "3", "/tmp/mesos", "2 processes of earlier tasks", "rm -rf /tmp/mesos"),
-        ("rules=on /etc/rsyslog.d/mesos.conf", "2.2.7", "without `stop`", "until chapter 2", "chapter 2 replaces"),
-        ("rules=stop /etc/rsyslog.d/50-old.conf", "2.2.7", "/etc/rsyslog.d/50-old.conf", "", "systemctl restart"),
         (
-            "unit=docker-engine /usr/lib/systemd/system/docker.service",
+            clean().write("/etc/zookeeper/conf/myid", "1\n"),
+            "2.2.1",
+            "/etc/zookeeper/conf/myid (1)",
+            "",
+            "rm /etc/zookeeper/conf/myid",
+        ),
+        (with_slave("--work_dir=/var/lib/mesos"), "3", "/tmp/mesos, 12.3 kB", "", "rm -rf /tmp/mesos"),
+        (with_slave(), "3", "/tmp/mesos", "work_dir of the slave", "rm -rf /tmp/mesos"),
+        (with_slave("--work_dir=/tmp/mesos/slave"), "3", "/tmp/mesos", "work_dir of the slave", "rm -rf /tmp/mesos"),
+        (
+            with_slave(tasks=2, MESOS_WORK_DIR="/var/lib/mesos"),
+            "3",
+            "/tmp/mesos",
+            "2 processes of earlier tasks",
+            "rm -rf /tmp/mesos",
+        ),
+        (
+            clean().write("/etc/rsyslog.d/mesos.conf", RULE.format("")),
+            "2.2.7",
+            "without `stop`",
+            "until chapter 2",
+            "chapter 2 replaces",
+        ),
+        (
+            clean().write("/etc/rsyslog.d/50-old.conf", STOPPING),
+            "2.2.7",
+            "/etc/rsyslog.d/50-old.conf",
+            "",
+            "systemctl restart",
+        ),
+        (
+            with_edited_unit("docker-engine", "docker"),
             "7.2",
             "docker.service was edited",
             "depend on it",
             "yum reinstall docker-engine",
         ),
         (
-            "unit=marathon /usr/lib/systemd/system/marathon.service",
+            with_edited_unit("marathon", "marathon"),
             "2.1",
             "marathon.service was edited",
             "marathon depends on it",
             "systemctl edit",
         ),
         (
-            "container=lonely_bohr\thyper/docker-registry-web\t0.0.0.0:8400->8080/tcp\tUp 3 days",
+            with_rows(("lonely_bohr", "hyper/docker-registry-web", "0.0.0.0:8400->8080/tcp", "Up 3 days")),
             "8.2",
             "lonely_bohr (hyper/docker-registry-web; Up 3 days)",
             "at port 8400, until section 8.2 takes it over",
             "docker stop lonely_bohr; docker rm lonely_bohr",
         ),
-        ("container=old\tregistry:latest\t\tCreated", "7.3", "the container old", "", "docker rm old"),
+        (with_rows(("old", "registry:latest", "", "Created")), "7.3", "the container old", "", "docker rm old"),
         (
-            "container=mad_kare\tregistry\t:::5000->5000/tcp\tUp 2 days",
+            with_rows(("mad_kare", "registry", ":::5000->5000/tcp", "Up 2 days")),
             "7.3",
             "mad_kare",
             "running",
             "docker stop",
         ),
-        ("container=registry.replaced\tshop:1\t\tExited (0)", "8.2", "registry.replaced", "", "docker rm"),
-        ("archive=378400000 /tmp/mysql.tar", "5.3", "/tmp/mysql.tar, 378.4 MB", "", "rm /tmp/mysql.tar"),
-        ("secret=/root/mysql.json", "6.2", "passwords in clear text", "", "change the passwords"),
+        (with_rows(("registry.replaced", "shop:1", "", "Exited (0)")), "8.2", "registry.replaced", "", "docker rm"),
+        (
+            clean().write("/tmp/mysql.tar", "", size=378400000),
+            "5.3",
+            "/tmp/mysql.tar, 378.4 MB",
+            "",
+            "rm /tmp/mysql.tar",
+        ),
+        (
+            clean().write("/root/mysql.json", '{"MYSQL_PASSWORD": "test"}'),
+            "6.2",
+            "passwords in clear text",
+            "",
+            "change the passwords",
+        ),
     ],
 )
-def test_a_leftover_has_its_use_and_removal(line: str, section: str, item: str, use: str, removal: str) -> None:
-    (leftover,) = reported(line)
+def test_a_leftover_has_its_use_and_removal(host: ModelHost, section: str, item: str, use: str, removal: str) -> None:
+    (leftover,) = reported(host)
     assert leftover.section == section
     assert item in leftover.item
     assert use in leftover.use
@@ -94,65 +163,26 @@ def test_a_leftover_has_its_use_and_removal(line: str, section: str, item: str, 
     assert leftover.state.startswith("○ in use" if use else "⚠ may be removed")
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_the_question_finds_the_leftovers_of_the_document(shell: str, tmp_path: Path) -> None:
-    etc, slave = tmp_path / "etc", tmp_path / "tmp" / "mesos"
-    (etc / "zookeeper" / "conf").mkdir(parents=True)
-    (etc / "rsyslog.d").mkdir()
-    slave.mkdir(parents=True)
-    (etc / "zookeeper" / "conf" / "zoo.cfg").write_text("dataDir=/var/lib/zookeeper/\r\n")
-    (etc / "zookeeper" / "conf" / "myid").write_text("3\n")
-    rule = 'if $programname == \'mesos-slave\' then {{\n   action(type="omfile" file="/x.log")\n{}}}\n'
-    (etc / "rsyslog.d" / "mesos.conf").write_text(rule.format(""))
-    (etc / "rsyslog.d" / "ours.conf").write_text(rule.format("   stop\n"))
-    (etc / "rsyslog.d" / "other.conf").write_text("# programname mesos-slave\n*.* /var/log/messages\n")
-    (tmp_path / "tmp" / "mysql.json").write_text('{"env": {"MYSQL_PASSWORD": "test"}}')
-    (tmp_path / "tmp" / "registry.tar").write_bytes(b"x" * 10)
-    directory = tmp_path / "bin"
-    directory.mkdir()
-    for name, text in {
-        "rpm": "case $1 in (-V) echo 'S.5....T.  c /usr/lib/systemd/system/docker.service'; exit 1;; esac",
-        "docker": "printf 'container=lonely\\tregistry\\t\\tUp\\n'",
-        "systemctl": "echo MainPID=0",
-    }.items():
-        (directory / name).write_text(f"#!/bin/sh\n{text}\n")
-        (directory / name).chmod(0o755)
-    script = re.sub(r"(?<![\w.])/(etc|tmp)/", rf"{tmp_path}/\1/", leftovers.question(SITE))
-    done = subprocess.run(
-        [str(shutil.which(SHELLS[shell][0])), *SHELLS[shell][1:], "-s"],
-        input=script,
-        text=True,
-        capture_output=True,
-        env={"PATH": f"{directory}:/usr/bin:/bin", "HOME": str(tmp_path / "home")},
-        check=True,
-    )
-    assert done.stderr == ""
-    lines = done.stdout.splitlines()
-    assert {line for line in lines if not line.startswith(("work_dir", "unit"))} == {
-        f"archive=10 {tmp_path}/tmp/registry.tar",
-        f"secret={tmp_path}/tmp/mysql.json",
-        "myid=3",
-        f"rules=on {etc}/rsyslog.d/mesos.conf",
-        f"rules=stop {etc}/rsyslog.d/ours.conf",
-        "container=lonely\tregistry\t\tUp",
-    }
-    assert "unit=docker-engine /usr/lib/systemd/system/docker.service" in lines
-    (work_dir,) = (line for line in lines if line.startswith("work_dir="))
-    assert work_dir.endswith(" 0 none")
+def test_a_hung_docker_hides_no_other_leftover() -> None:
+    unknown, archive = reported(silenced(clean()).write("/tmp/registry.tar", "x"))
+    assert leftovers.unknown_state(unknown) == "unknown: could not ask Docker: Docker did not answer within 30 s"
+    assert archive.removal == "rm /tmp/registry.tar"
+
+
+def test_a_work_dir_of_unknown_use_may_not_be_removed() -> None:
+    host = with_slave("--work_dir=/var/lib/mesos")
+    host.given[WorkingDirectories] = Unknown("no /proc")
+    assert reported(host) == [Unknown("no /proc")]
 
 
 @pytest.mark.parametrize(("daemon", "work_dir"), [("master", "/tmp/mesos"), ("slave", "/tmp/mesos/slave")])
 def test_a_directory_that_contains_a_work_dir_is_no_leftover(daemon: str, work_dir: str) -> None:
     settings = getattr(SITE.mesos, daemon).model_copy(update={"work_dir": work_dir})
     site = SITE.model_copy(update={"mesos": SITE.mesos.model_copy(update={daemon: settings})})
-    assert "/tmp/mesos" not in leftovers.question(site)
+    assert reported(with_slave(), site) == []
 
 
-@pytest.mark.parametrize(("linked", "output"), [(True, ""), (False, "myid=3\n")])
-def test_a_linked_myid_is_no_leftover(host: LocalHost, tmp_path: Path, linked: bool, output: str) -> None:
-    (tmp_path / "zoo.cfg").write_text(f"dataDir={tmp_path}/data\n")
-    (tmp_path / "myid").write_text("3\n")
-    (tmp_path / "data").mkdir()
-    if linked:
-        (tmp_path / "data/myid").symlink_to("../myid")
-    assert host.run(Piece("myid", leftovers._ZOOKEEPER.format(conf=tmp_path)))["myid"].out == output
+def test_a_linked_myid_is_no_leftover() -> None:
+    host = clean().write("/etc/zookeeper/conf/myid", "3\n")
+    host.given[RealPath("/var/lib/zookeeper/myid")] = "/etc/zookeeper/conf/myid"
+    assert reported(host) == []

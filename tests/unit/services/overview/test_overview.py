@@ -1,37 +1,46 @@
-"""Chapter 0: versions and addresses from the output of hosts, and the effect of preflight on the chapter."""
+"""Chapter 0: versions and addresses on models of hosts, and the effect of preflight on the chapter."""
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS
+from model_docker import HUNG, add_container, running_docker, silenced, without_docker
+from model_host import ModelHost
+from model_system import with_system
 from zookeeper_payloads import site
 
 from runbook.errors import ChapterFailed, DriftFound
+from runbook.facts import Unknown
+from runbook.facts.logs import LogLines, MatchingLines
+from runbook.facts.system import ProgramVersion
 from runbook.findings import Finding, Severity
 from runbook.rollout.resuming import scope
 from runbook.rollout.resuming.scope import Scope
 from runbook.services.overview import preflight
-from runbook.services.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, question, versions
+from runbook.services.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, versions
 from runbook.services.overview.preflight import Preflight
 
-# 0.3 of the source document, on node 3
-DOCUMENT = """\
-OS=CentOS Linux 7 (Core)
-kernel=3.10.0-327.el7.x86_64
-ZooKeeper=3.4.6-169--1, built on 02/10/2016 05:49 GMT
-mesos=mesos 0.28.0
-marathon=1.1.1
-docker=Docker version 1.11.1, build 5604cbe
-container=registry registry:2.3.0
-container=mesos-79f63b10-S4.4c57ed91 centos:latest
-"""
+HOME = site().zookeeper.home
+
+
+def with_zookeeper(host: ModelHost, logged: str) -> ModelHost:
+    host.given[MatchingLines] = LogLines((f"environment:zookeeper.version={logged}",) if logged else ())
+    return host.write(f"{HOME}/bin/zkServer.sh", "", mode=0o755).write(f"{site().zookeeper.log_dir}/zookeeper.log", "")
+
+
+def document() -> ModelHost:
+    """Return node 3 as in 0.3 of the source document."""
+    host = with_zookeeper(with_system(running_docker()), "3.4.6-169--1, built on 02/10/2016 05:49 GMT")
+    host.given[ProgramVersion("mesos-master")] = "mesos 0.28.0"
+    host.given[ProgramVersion("docker")] = "Docker version 1.11.1, build 5604cbe"
+    add_container(host, "registry", "registry:2.3.0")
+    add_container(host, "mesos-79f63b10-S4.4c57ed91", "centos:latest")
+    return host.install("marathon", "1.1.1-1.0.472.el7")
 
 
 def test_versions_are_those_of_the_document() -> None:
-    assert versions(site(), DOCUMENT) == {
+    assert versions(site(), document().facts()) == {
         "OS": "CentOS Linux 7 (Core)",
         "kernel": "3.10.0-327.el7.x86_64",
         "ZooKeeper": "3.4.6-169--1",
@@ -43,44 +52,47 @@ def test_versions_are_those_of_the_document() -> None:
 
 
 def test_missing_software_is_not_installed() -> None:
-    installed = versions(site(), "OS=Debian GNU/Linux 12 (bookworm)\nkernel=6.1\n")
+    installed = versions(site(), with_system(without_docker()).facts())
     assert [installed[name] for name in SOFTWARE[2:]] == [NOT_INSTALLED] * 5
 
 
 @pytest.mark.parametrize(
-    ("output", "version"),
+    ("logged", "jar", "version"),
     [
-        ("ZooKeeper=\nzookeeper_jar=3.4.6.2.4.0.0-169.jar\n", "3.4.6.2.4.0.0-169"),
-        ("ZooKeeper=\n", "installed, never started"),
-        ("ZooKeeper=3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC\n", "3.8.0"),
+        ("", "zookeeper-3.4.6.2.4.0.0-169.jar", "3.4.6.2.4.0.0-169"),
+        ("", "other.jar", "installed, never started"),
+        ("3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC", "other.jar", "3.8.0"),
     ],
 )
-def test_the_version_of_zookeeper(output: str, version: str) -> None:
-    assert versions(site(), output)["ZooKeeper"] == version
+def test_the_version_of_zookeeper(logged: str, jar: str, version: str) -> None:
+    host = with_zookeeper(document(), logged).write(f"{HOME}/{jar}", "")
+    assert versions(site(), host.facts())["ZooKeeper"] == version
 
 
 def test_programs_that_do_not_start_are_installed() -> None:
-    installed = versions(site(), "mesos=\ndocker=\n")
+    host = with_system(without_docker())
+    host.given[ProgramVersion] = Unknown("error while loading shared libraries")
+    installed = versions(site(), host.facts())
     assert installed["mesos"] == installed["docker"] == "installed, does not start"
 
 
 def test_only_the_container_of_the_parameters_is_the_registry() -> None:
-    assert versions(site(), "container=other registry:2\n")["registry"] == NOT_INSTALLED
+    assert (
+        versions(site(), add_container(with_system(running_docker()), "other", "registry:2").facts())["registry"]
+        == NOT_INSTALLED
+    )
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-@pytest.mark.parametrize("content", [None, "NAME='CentOS", "PRETTY_NAME='CentOS Linux 7'; exit 3"])
-def test_a_missing_or_malformed_os_release_does_not_end_the_question(
-    tmp_path: Path, shell: str, content: str | None
-) -> None:
-    """CentOS 6 has none; and errors of `.`, a special built-in utility, end a POSIX shell (POSIX, 2.8.1)."""
-    if content is not None:
-        (tmp_path / "os-release").write_text(content)
-    text = question(site()).replace("/etc/os-release", str(tmp_path / "os-release"))
-    done = subprocess.run([*SHELLS[shell], "-s"], input=text, text=True, capture_output=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
-    assert versions(site(), done.stdout)["kernel"] != NOT_INSTALLED
-    assert "OS=" not in done.stdout
+def test_a_hung_docker_hides_no_other_version() -> None:
+    installed = versions(site(), silenced(document(), HUNG).facts())
+    assert (installed["registry"], installed["mesos"]) == ("unknown", "0.28.0")
+
+
+@pytest.mark.parametrize("content", ["", "NAME='CentOS", "PRETTY_NAME='CentOS Linux 7'; exit 3"])
+def test_a_malformed_os_release_hides_no_other_version(content: str) -> None:
+    installed = versions(site(), document().write("/etc/os-release", content).facts())
+    assert installed["kernel"] != NOT_INSTALLED
+    assert installed["OS"] == NOT_INSTALLED
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,16 @@
-"""Preflight: reports of hosts are evaluated without hosts; the question runs in the shells of this machine."""
+"""Preflight: the checks, on models of hosts."""
 
 from __future__ import annotations
 
 import io
-import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS
+from container_hosts import with_containers
+from fleet import Fleet
+from model_docker import HUNG, running_docker, silenced
+from model_host import ModelHost
+from model_system import GB, disk, networked, with_system
 from rich.console import Console
 
 from runbook.errors import (
@@ -19,10 +22,19 @@ from runbook.errors import (
     HostUnreachable,
     LoginShellFailed,
 )
+from runbook.facts import Unknown
+from runbook.facts.disks import Disk, XfsHasFileTypes
+from runbook.facts.images import ImageDetails, InspectedImage
+from runbook.facts.listeners import ListeningSockets
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import Capacity, HostCapacity, LoadableModule, Programs, ReaderId
+from runbook.facts.units import FailedUnits, SystemState
+from runbook.facts.yum import Offer, OfferedPackage
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Output
+from runbook.services.overview import preflight
 from runbook.services.overview.checks import evaluate
-from runbook.services.overview.host_report import TOOLS, HostReport, question
+from runbook.services.overview.host_report import HostReport
 from runbook.services.overview.preflight import Preflight
 from runbook.site import ROLES as FACTS
 from runbook.site import Site
@@ -31,27 +43,6 @@ OK, WARNING, PROBLEM, UNKNOWN = Severity.OK, Severity.WARNING, Severity.PROBLEM,
 NOW = 1_800_000_000.0
 JAVA = "java -cp zookeeper.jar org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg"
 
-READY = {
-    "first": str(NOW + 0.10),
-    "uid": "0",
-    "os": "CentOS Linux 7 (Core)",
-    "os_id": "centos",
-    "os_version": "7",
-    "kernel": "3.10.0",
-    "cpus": "8",
-    "memory": str(32 * 1024 * 1024),
-    "systemd": "running",
-    "firewalld": "inactive",
-    "zookeeper": "yes",
-    "overlay": "yes",
-    "docker_package": "docker-engine",
-    "last": str(NOW + 0.20),
-}
-LISTS = [
-    *(f"disk=99999999 / {path}" for path in ("/var/lib/runbook", "/var/lib/zookeeper")),
-    *("address=127.0.0.1", "address=198.51.100.11"),
-    *(f"tool={tool}" for tool in (*TOOLS, "rpm", "yum", "ss", "java", "docker")),
-]
 ROLES = f"[{', '.join(FACTS)}]"
 
 
@@ -67,26 +58,36 @@ def site(roles: str = ROLES, more: str = "", zookeeper: str = "") -> Site:
 SITE = site()
 
 
+def ready(*packages: str, without: str = "", given: dict[object, object] | None = None) -> ModelHost:
+    """Return a host that is ready. `packages`: those of Docker, if not the usual one. `without`: a missing program."""
+    host = with_system(running_docker(), "198.51.100.11").write(
+        f"{SITE.zookeeper.home}/bin/zkServer.sh", "", mode=0o755
+    )
+    for package in filter(None, packages or ["docker-engine"]):
+        host.install(package, "1.11.1-1.el7.centos")
+    host.given[Programs] = lambda fact: frozenset(fact.names) - {without}
+    host.given |= {OfferedPackage: Offer("1.11.1-1.el7.centos"), **(given or {})}
+    return host
+
+
+def clock(ahead: float = 0.0) -> Output:
+    return Output(f"first={NOW + 0.1 + ahead}\nlast={NOW + 0.2 + ahead}\n", "", 0, sent=NOW, received=NOW + 0.3)
+
+
 def report(
     described: Site = SITE,
-    *lines: str,
-    without: tuple[str, ...] = (),
+    model: ModelHost | None = None,
     output: Output | None = None,
     reachable: dict[int, bool] | None = None,
-    **facts: str,
 ) -> HostReport:
-    """Return the report of a host that is ready, except for other `facts`, additional `lines`, and lines that are
-    missing because they begin with one of `without`."""
-    standard = [*(f"{key}={value}" for key, value in {**READY, **facts}.items()), *LISTS]
-    text = "\n".join([*(line for line in standard if not (without and line.startswith(without))), *lines])
     (host,) = described.hosts
     ports = dict.fromkeys(described.listening(host).values(), True) if reachable is None else reachable
-    return HostReport(host, output or Output(text, "", 0, sent=NOW, received=NOW + 0.3), ports)
+    return HostReport(host, output or clock(), (model or ready()).facts(), ports)
 
 
-def finding(check: str, described: Site = SITE, *lines: str, **changes: object) -> Finding:
+def finding(check: str, model: ModelHost | None = None, described: Site = SITE, **changes: object) -> Finding:
     """Return the result of one check for a `report` with these arguments."""
-    (result,) = evaluate(described, [report(described, *lines, **changes)])[check]  # type: ignore[arg-type]
+    (result,) = evaluate(described, [report(described, model, **changes)])[check]  # type: ignore[arg-type]
     return result
 
 
@@ -99,9 +100,30 @@ def test_a_ready_host_has_no_findings() -> None:
 
 
 def test_a_check_without_its_tool_is_unknown() -> None:
-    without = ("tool=awk", "memory=")
-    assert finding("memory", without=without).severity is UNKNOWN
-    assert finding("tools", without=without).severity is PROBLEM
+    host = ready(without="getconf", given={Capacity: Unknown("getconf: not found")})
+    assert finding("memory", host).severity is UNKNOWN
+    assert finding("tools", host).severity is PROBLEM
+
+
+def test_a_host_on_which_no_fact_can_be_read_is_not_ready() -> None:
+    result = finding("sudo", ready(given={ReaderId: Unknown("timeout: not found")}))
+    assert (result.severity, result.evidence) == (PROBLEM, "the host cannot be read: timeout: not found")
+
+
+def test_a_broken_rpm_database_is_no_docker_without_a_package() -> None:
+    host = ready(given={InstalledPackage: Unknown("error: cannot open Packages database")})
+    result = Preflight("test", (), evaluate(SITE, [report(SITE, host)]))
+    assert result.checks["docker"][0].severity is UNKNOWN
+    assert not result.fit
+    assert "could not ask rpm: error: cannot open Packages database" in repr(result)
+    assert "no package" not in repr(result)
+    assert "remove it" not in repr(result)
+
+
+def test_a_hung_docker_leaves_only_the_ports_unknown() -> None:
+    checks = evaluate(SITE, [report(SITE, silenced(ready()))])
+    assert [name for name, (result,) in checks.items() if result.severity is not OK] == ["ports"]
+    assert HUNG.cause in checks["ports"][0].evidence
 
 
 @pytest.mark.parametrize(
@@ -128,7 +150,7 @@ def test_checks_after_a_failed_login_stage_are_unknown(error: HostUnreachable, c
 
 
 def test_a_login_without_root_is_a_problem() -> None:
-    result = finding("sudo", uid="1000")
+    result = finding("sudo", ready(given={ReaderId: 1000}))
     assert (result.severity, result.cause) == (PROBLEM, "uid 1000")
     assert "ssh.become: sudo" in result.hint
 
@@ -144,56 +166,60 @@ def test_a_login_without_root_is_a_problem() -> None:
     ],
 )
 def test_only_certain_clock_skew_is_reported(ahead: float, severity: Severity, cause: str) -> None:
-    result = finding("clock", first=str(NOW + 0.1 + ahead), last=str(NOW + 0.2 + ahead))
+    result = finding("clock", output=clock(ahead))
     assert result.severity is severity
     assert result.cause.startswith(cause)
 
 
 def test_the_own_clock_is_suspected_if_all_hosts_agree() -> None:
-    late = report(first=str(NOW + 7200), last=str(NOW + 7200.1))
+    late = report(output=clock(7200))
     results = evaluate(SITE, [late, late, late])["clock"]
     assert {result.severity for result in results} == {WARNING}
     assert ": the clock of this machine may be wrong" in results[0].evidence
 
 
 def test_a_system_other_than_centos_7_is_a_warning() -> None:
-    result = finding("system", os="Debian GNU/Linux 12 (bookworm)", os_id="debian", os_version="12")
+    result = finding(
+        "system", ready().write("/etc/os-release", 'PRETTY_NAME="Debian GNU/Linux 12"\nID=debian\nVERSION_ID="12"')
+    )
     assert result.severity is WARNING
     assert "CentOS 7" in result.evidence
 
 
 def test_memory_must_suffice_for_the_roles() -> None:
-    result = finding("memory", memory=str(2 * 1024 * 1024))
+    small = ready(given={Capacity: HostCapacity(8, 2 * GB)})
+    result = finding("memory", small)
     assert result.severity is PROBLEM
     assert "2048 MB" in result.evidence
-    assert finding("memory", site("[zookeeper]"), memory=str(2 * 1024 * 1024)).severity is OK
+    assert finding("memory", small, site("[zookeeper]")).severity is OK
 
 
 @pytest.mark.parametrize(
-    ("disks", "severity"),
-    [
-        (["1800000 / /var/lib/runbook", "1800000 / /var/lib/zookeeper"], WARNING),  # 1.7 GB free, 2 GB required
-        (["1800000 / /var/lib/runbook", "1800000 /var /var/lib/zookeeper"], OK),
-        (["100 / /var/lib/zookeeper"], PROBLEM),
-    ],
+    ("kilobytes", "mount", "severity"),
+    [(1800000, "/", WARNING), (1800000, "/var", OK), (100, "/", PROBLEM)],  # 1.7 GB free, 2 GB required
 )
-def test_directories_share_the_space_of_their_filesystem(disks: list[str], severity: Severity) -> None:
-    result = finding("disk", site("[zookeeper]"), *(f"disk={disk}" for disk in disks), without=("disk=",))
+def test_directories_share_the_space_of_their_filesystem(kilobytes: int, mount: str, severity: Severity) -> None:
+    disks = {Disk: disk(kilobytes * 1024), Disk("/var/lib/zookeeper"): disk(kilobytes * 1024, mount)}
+    result = finding("disk", ready(given=disks), site("[zookeeper]"))
     assert result.severity is severity
     assert ("1.7 GB free at /, 2 GB required" in result.evidence) == (severity is WARNING)
 
 
 @pytest.mark.parametrize(
-    ("facts", "roles", "severity", "text"),
+    ("state", "roles", "severity", "text"),
     [
-        ({"systemd": "degraded"}, ROLES, WARNING, "kdump.service"),
-        ({"systemd": ""}, ROLES, PROBLEM, "systemd does not manage"),
-        ({"systemd": ""}, "[zookeeper]", OK, ""),
-        ({"firewalld": "active"}, ROLES, WARNING, "firewalld"),
+        ("degraded", ROLES, WARNING, "kdump.service"),
+        (None, ROLES, PROBLEM, "systemd does not manage"),
+        (Unknown("Failed to get D-Bus connection"), ROLES, PROBLEM, "D-Bus"),
+        (None, "[zookeeper]", OK, ""),
+        ("running", ROLES, WARNING, "firewalld"),
     ],
 )
-def test_systemd(facts: dict[str, str], roles: str, severity: Severity, text: str) -> None:
-    result = finding("systemd", site(roles), "failed=kdump.service", **facts)
+def test_systemd(state: object, roles: str, severity: Severity, text: str) -> None:
+    host = ready(given={SystemState: state, FailedUnits: ("kdump.service",)})
+    if text == "firewalld":
+        host.unit("firewalld", 3)
+    result = finding("systemd", host, site(roles))
     assert result.severity is severity
     assert text in result.evidence
 
@@ -201,22 +227,25 @@ def test_systemd(facts: dict[str, str], roles: str, severity: Severity, text: st
 @pytest.mark.parametrize(
     ("missing", "roles", "severity", "cause"),
     [
-        ("tool=base64", "[zookeeper]", PROBLEM, "no base64"),
-        ("tool=yum", ROLES, PROBLEM, "no yum"),
-        ("tool=yum", "[zookeeper]", OK, "complete"),
-        ("tool=java", ROLES, WARNING, "no java"),
-        ("tool=ss", ROLES, WARNING, "no ss"),
-        ("zookeeper=", ROLES, PROBLEM, "no zkServer.sh"),
+        ("base64", "[zookeeper]", PROBLEM, "no base64"),
+        ("yum", ROLES, PROBLEM, "no yum"),
+        ("yum", "[zookeeper]", OK, "complete"),
+        ("java", ROLES, WARNING, "no java"),
+        ("ss", ROLES, WARNING, "no ss"),
+        ("zkServer.sh", ROLES, PROBLEM, "no zkServer.sh"),
     ],
 )
 def test_tools(missing: str, roles: str, severity: Severity, cause: str) -> None:
-    result = finding("tools", site(roles), without=(missing,))
+    host = ready(without=missing)
+    host.files.pop(f"{SITE.zookeeper.home}/bin/{missing}", None)
+    result = finding("tools", host, site(roles))
     assert (result.severity, result.cause) == (severity, cause)
 
 
 # as in Ambari's template zookeeper-env
-AMBARI_PID = "zookeeper_env=ZOOPIDFILE /var/run/zookeeper/zookeeper_server.pid"
-AMBARI_LOG = "zookeeper_env=ZOO_LOG_DIR /var/log/zookeeper"
+ENVIRONMENT = f"{SITE.zookeeper.conf_dir}/zookeeper-env.sh"
+AMBARI_PID = "export ZOOPIDFILE=/var/run/zookeeper/zookeeper_server.pid"
+AMBARI_LOG = "export ZOO_LOG_DIR=/var/log/zookeeper"
 
 
 @pytest.mark.parametrize(
@@ -231,44 +260,39 @@ AMBARI_LOG = "zookeeper_env=ZOO_LOG_DIR /var/log/zookeeper"
             "set zookeeper.pid_dir to /var/run/zookeeper; set zookeeper.log_dir to /var/log/zookeeper",
         ),
         ([AMBARI_LOG, AMBARI_PID], ", pid_dir: /run/zookeeper, log_dir: /var/log/zookeeper", OK, ""),
-        (["zookeeper_env=ZOOPIDFILE /run/zk.pid"], ", pid_dir: /run", PROBLEM, "ZOOPIDFILE"),
-        (["zookeeper_env=ZOOPIDFILE $X/zk.pid", "zookeeper_env=ZOO_LOG_DIR"], "", OK, ""),
-        ([AMBARI_PID, "zookeeper_env=ZOOPIDFILE '/var/lib/zookeeper/zookeeper_server.pid' # ours"], "", OK, ""),
+        (["export ZOOPIDFILE=/run/zk.pid"], ", pid_dir: /run", PROBLEM, "ZOOPIDFILE"),
+        (["export ZOOPIDFILE=$X/zk.pid", "ZOO_LOG_DIR="], "", OK, ""),
+        ([AMBARI_PID, "export ZOOPIDFILE='/var/lib/zookeeper/zookeeper_server.pid' # ours"], "", OK, ""),
     ],
 )
 def test_directories_in_zookeeper_env_must_match_the_parameters(
     lines: list[str], parameters: str, severity: Severity, hint: str
 ) -> None:
-    result = finding("tools", site("[zookeeper]", zookeeper=parameters), *lines)
+    result = finding("tools", ready().write(ENVIRONMENT, "\n".join(lines)), site("[zookeeper]", zookeeper=parameters))
     assert result.severity is severity
     assert hint in result.hint
 
 
 @pytest.mark.parametrize(
-    ("without", "lines", "roles", "severity", "text"),
+    ("host", "roles", "severity", "text"),
     [
-        ((), ["ftype=1"], ROLES, OK, ""),
-        (("overlay=", "docker_package=", "tool=docker"), [], "[zookeeper]", OK, ""),
-        (("docker_package=", "tool=docker"), [], ROLES, OK, ""),
-        (("docker_package=",), ["docker_package=docker-ce"], ROLES, PROBLEM, "docker-ce is installed"),
-        (("docker_package=",), [], ROLES, PROBLEM, "belongs to no package"),
-        (("docker_package=", "tool=docker"), ["docker_package=container-selinux"], ROLES, PROBLEM, "conflicts"),
-        (
-            ("docker_package=", "tool=docker"),
-            ["docker_package=docker-selinux", "docker_package=docker"],
-            ROLES,
-            PROBLEM,
-            "docker is installed",
-        ),
-        ((), ["docker_package=container-selinux"], ROLES, OK, ""),  # docker-engine is installed in spite of it
-        (("overlay=",), [], ROLES, WARNING, "no overlay in the kernel"),
-        ((), ["ftype=0"], ROLES, WARNING, "XFS without ftype"),
+        (ready(), ROLES, OK, ""),
+        (ready("", without="docker", given={LoadableModule: False}), "[zookeeper]", OK, ""),
+        (ready("", without="docker"), ROLES, OK, ""),
+        (ready("docker-ce"), ROLES, PROBLEM, "docker-ce is installed"),
+        (ready(""), ROLES, PROBLEM, "belongs to no package"),
+        (ready("container-selinux", without="docker"), ROLES, PROBLEM, "conflicts"),
+        (ready("docker-selinux", "docker", without="docker"), ROLES, PROBLEM, "docker is installed"),
+        (ready("docker-engine", "container-selinux"), ROLES, OK, ""),  # installed in spite of it
+        (ready(given={LoadableModule: False}), ROLES, WARNING, "no overlay in the kernel"),
+        (ready(given={LoadableModule: False}).write("/proc/filesystems", "nodev\toverlay\n"), ROLES, OK, ""),
+        (ready(given={XfsHasFileTypes: False}), ROLES, WARNING, "XFS without ftype"),
     ],
 )
 def test_docker_must_be_installable_and_support_overlay(
-    without: tuple[str, ...], lines: list[str], roles: str, severity: Severity, text: str
+    host: ModelHost, roles: str, severity: Severity, text: str
 ) -> None:
-    result = finding("docker", site(roles), *lines, without=without)
+    result = finding("docker", host, site(roles))
     assert result.severity is severity
     assert text in result.evidence
 
@@ -279,31 +303,32 @@ def test_docker_must_be_installable_and_support_overlay(
 )
 def test_docker_ce_may_replace_docker_engine(installed: str, version: str, severity: Severity) -> None:
     described = site(more=f"docker: {{package: docker-ce, version: {version}}}\n")
-    result = finding("docker", described, f"docker_package={installed}", without=("docker_package=",))
+    result = finding("docker", ready(installed), described)
     assert result.severity is severity
-    assert " docker-engine " in question(described, described.hosts[0])
+    assert installed in result.cause
 
 
 def test_missing_images_need_disk_space(tmp_path: Path) -> None:
     with (tmp_path / "big.tar").open("wb") as file:
         file.truncate(2 << 30)
     described = site(more=f'images: {{big: {{tag: "big:1", file: {tmp_path}/big.tar, sha256: "{"0" * 64}"}}}}\n')
-    disks = [f"disk={7 << 20} / {path}" for path in ("/var/lib/runbook", "/var/lib/docker")]  # 7 GB free, 8 required
-    result = finding("docker", described, *disks, without=("disk=",))
+    host = ready(given={Disk: disk(7 * GB)})  # 8 GB are required
+    result = finding("docker", host, described)
     assert (result.severity, result.cause) == (PROBLEM, "no space for images")
     assert "8.0 GB required at / for archives and images, 7.0 GB free" in result.evidence
-    result = finding("docker", described, *disks, "image=big:1", without=("disk=",))
+    host.given[InspectedImage("big:1")] = ImageDetails({"Id": "1"})
+    result = finding("docker", host, described)
     assert (result.severity, result.cause) == (OK, "docker-engine")
 
 
 def test_the_address_must_be_one_of_the_host() -> None:
-    result = finding("address", SITE, "address=10.0.0.7", without=("address=198",))
+    result = finding("address", networked(ready(), "10.0.0.7"))
     assert result.severity is PROBLEM
     assert "198.51.100.11 is on none of its interfaces (10.0.0.7)" in result.evidence
 
 
 def test_a_host_name_that_maps_to_the_loopback_is_reported() -> None:
-    result = finding("address", SITE, "maps=node1.example 198.51.100.11 1", "maps=node1 127.0.0.1 2")
+    result = finding("address", ready().write("/etc/hosts", "198.51.100.11 node1.example\n127.0.0.1 node1\n"))
     assert (result.severity, result.cause) == (WARNING, "node1 is 127.0.0.1")
     assert "/etc/hosts line 2 maps the host's own name node1 to 127.0.0.1: libprocess" in result.evidence
     named = Site.parse(
@@ -311,37 +336,41 @@ def test_a_host_name_that_maps_to_the_loopback_is_reported() -> None:
         "zookeeper: {allow_even: true}\nmesos: {master: {allow_even: true}}\n",
         Path("x.yml"),
     )
-    result = finding("address", named, "maps=node1 127.0.1.1 2")
+    result = finding("address", ready().write("/etc/hosts", "\n127.0.1.1 node1\n"), named)
     assert result.severity is PROBLEM
     assert "ZooKeeper binds its quorum and election ports to it" in result.evidence
     assert "Marathon sends requests for its own hostname to it" in result.evidence
 
 
 def test_a_warning_hides_no_problem() -> None:
-    tools = finding("tools", site("[zookeeper]"), AMBARI_LOG, without=("tool=flock",))
+    tools = finding("tools", ready(without="flock").write(ENVIRONMENT, AMBARI_LOG), site("[zookeeper]"))
     assert (tools.severity, tools.cause) == (PROBLEM, "no flock")
-    address = finding("address", SITE, "maps=node1 127.0.1.1 2", "address=10.0.0.7", without=("address=198",))
+    address = finding("address", networked(ready(), "10.0.0.7").write("/etc/hosts", "127.0.1.1 node1\n"))
     assert (address.severity, address.cause) == (PROBLEM, "10.0.0.7")
 
 
 def test_a_port_may_only_be_held_by_its_own_service() -> None:
-    own = [f"listen=2181 7 {JAVA}", f"listen=3888 7 {JAVA}", "listen=8150 9 /usr/sbin/mesos-master --port=8150"]
-    result = finding("ports", SITE, *own)
+    host = ready().run(8, *JAVA.split()).listen(2181, 8).listen(3888, 8)
+    result = finding("ports", host.run(9, "/usr/sbin/mesos-master", "--port=8150").listen(8150, 9))
     assert (result.severity, result.cause) == (OK, "5 free, 3 in use by their service")
-    result = finding("ports", SITE, *own, "listen=8080 5 java -jar tomcat.jar", "listen=22 1 sshd")
+    result = finding("ports", host.run(5, "java", "-jar", "tomcat.jar").listen(8080, 5).run(1, "sshd").listen(22, 1))
     assert (result.severity, result.cause) == (PROBLEM, "1 taken")
     assert result.evidence == "port 8080 (marathon.http_port) is held by pid 5 (java)"
 
 
 def test_ports_without_known_owners_are_a_warning() -> None:
-    assert finding("ports", SITE, "listen=unknown ? ").severity is WARNING
+    assert finding("ports", ready(given={ListeningSockets: Unknown("ss: not found")})).severity is WARNING
 
 
 IMAGES = "".join(
     f"  {name}: {{tag: '{tag}', file: x.tar, sha256: '{0:064}'}}\n"
     for name, tag in {"registry": "registry:2.3.0", "registry_web": "hyper/docker-registry-web:v0.0.4"}.items()
 )
-PROXIES = ("listen=8600 5 /usr/bin/docker-proxy -host-port 8600", "listen=8400 6 docker-proxy -host-port 8400")
+
+
+def publishing(name: str, image: str, port: int) -> dict[str, object]:
+    settings = {"Config": {"Image": image}, "HostConfig": {"PortBindings": {"80/tcp": [{"HostPort": str(port)}]}}}
+    return {"Id": name, "Name": f"/{name}", "Image": image, "State": {"Running": True}, **settings}
 
 
 @pytest.mark.parametrize(
@@ -354,8 +383,10 @@ PROXIES = ("listen=8600 5 /usr/bin/docker-proxy -host-port 8600", "listen=8400 6
     ],
 )
 def test_a_container_that_holds_a_port_is_named(image: str, name: str, severity: Severity, text: str) -> None:
-    containers = (f"published=1 /{name} {image} 8400/8080/tcp ", "published=2 /registry registry:2.3.0 8600/5000/tcp ")
-    result = finding("ports", site(more=f"images:\n{IMAGES}"), *PROXIES, *containers)
+    given = with_containers(publishing(name, image, 8400), publishing("registry", "registry:2.3.0", 8600)).given
+    del given[ListeningSockets]
+    host = ready(given=given).run(5, "/usr/bin/docker-proxy").listen(8600, 5).run(6, "docker-proxy").listen(8400, 6)
+    result = finding("ports", host, site(more=f"images:\n{IMAGES}"))
     assert result.severity is severity
     assert text in result.cause + result.evidence
     if severity is PROBLEM:
@@ -382,9 +413,8 @@ def test_the_same_finding_of_several_hosts_is_one_row(count: int) -> None:
         f"  - {{name: node{n}, address: 198.51.100.{n}, roles: [zookeeper]}}" for n in range(1, count + 1)
     )
     many = Site.parse(f"name: test\nhosts:\n{hosts}\nzookeeper: {{allow_even: true}}\n", Path("test.yml"))
-    reports = [
-        HostReport(host, report(SITE, f"address={host.address}", systemd="degraded").output, {}) for host in many.hosts
-    ]
+    degraded = [networked(ready(given={SystemState: "degraded"}), host.address) for host in many.hosts]
+    reports = [HostReport(host, clock(), model.facts(), {}) for host, model in zip(many.hosts, degraded, strict=True)]
     result = Preflight("test", (), evaluate(many, reports))
     assert result.ok
     assert list(result.frame.index) == [host.name for host in many.hosts]
@@ -395,24 +425,17 @@ def test_the_same_finding_of_several_hosts_is_one_row(count: int) -> None:
     assert f"test: {count} hosts, 0 problems, {count} warnings" in out.getvalue()
 
 
-# the question
-
-
-@pytest.mark.parametrize("shell", PRESENT)
 @pytest.mark.parametrize("content", [None, "ID='centos"])
-def test_a_missing_or_malformed_os_release_does_not_end_the_question(
-    tmp_path: Path, shell: str, content: str | None
-) -> None:
-    """CentOS 6 has none; and errors of `.`, a special built-in utility, end a POSIX shell (POSIX, 2.8.1)."""
-    if content is not None:
-        (tmp_path / "os-release").write_text(content)
-    described = site(ROLES, "registry: {data_dir: /opt/a~registry@+}\n")
-    text = question(described, described.hosts[0]).replace("/etc/os-release", str(tmp_path / "os-release"))
-    done = subprocess.run([*SHELLS[shell], "-s"], input=text, text=True, capture_output=True, check=False)
-    assert done.returncode == 0
-    answer = HostReport(described.hosts[0], Output(done.stdout, done.stderr, 0), {})
-    assert "os_id" not in answer.facts
-    assert {"first", "uid", "kernel", "cpus", "memory", "systemd", "firewalld", "last"} <= answer.facts.keys()
-    assert float(answer.facts["first"]) <= float(answer.facts["last"])
-    assert any(disk.endswith(" /opt/a~registry@+") for disk in answer.values("disk"))
-    assert {"clock", "disk", "ports"} <= evaluate(described, [answer]).keys()
+def test_a_missing_or_malformed_os_release_is_an_unknown_system(content: str | None) -> None:
+    host = ready().write("/etc/os-release", content or "")
+    if content is None:
+        del host.files["/etc/os-release"]
+    checks = evaluate(SITE, [report(SITE, host)])
+    assert {name: result.cause for name, (result,) in checks.items() if result.severity is not OK} == {
+        "system": "unknown"
+    }
+
+
+def test_a_real_host_is_read(fleet: Fleet) -> None:
+    checks = preflight.run(fleet.site()).checks
+    assert all(checks[name][0].severity is not UNKNOWN for name in ("clock", "system", "memory", "disk", "address"))

@@ -19,7 +19,6 @@ from runbook.facts import Unknown
 from runbook.facts.container_files import RegistryFiles
 from runbook.facts.files import PathStatus
 from runbook.operations.adopt import containers
-from runbook.operations.adopt.survey import HostSurvey
 from runbook.remote.engine.step import ProbedState
 from runbook.remote.hosts import Hosts
 from runbook.services.registry import garbage, steps
@@ -84,9 +83,9 @@ def test_an_argument_or_a_variable_names_the_configuration(environment: str, arg
     ],
 )
 def test_adopt_reads_the_directory(binds: str, environment: str, config: str, directory: str | None) -> None:
-    output = state(container(binds, environment), config)
-    survey = HostSurvey("node1", "", docker_output=output)
-    parameters = containers.registry(survey)
+    host = model(container(binds, environment), config).unit("docker", 7).run(7, "/usr/bin/dockerd")
+    output, survey = host.state(), containers.ContainerSurvey.read(host.facts())
+    parameters = survey.registry
     assert parameters is not None
     assert parameters["data_dir"] == directory
     assert len(list(containers.findings("node1", survey))) == (directory is None)
