@@ -27,6 +27,9 @@ from runbook.records.verification import verify
 pytestmark = pytest.mark.browser
 
 BASE = layer("base", 4000)
+SYSTEMCTL = """\
+while [ -e slow ]; do touch waiting; sleep 0.1; done
+printf '%s\\n' LoadState=not-found ActiveState=inactive"""
 EVIL = "<img src=x onerror=\"document.title='injected'\">"
 
 
@@ -55,7 +58,7 @@ def shop(registry: Running) -> Pusher:
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[fleet.Fleet]:
     """The host that a deletion asks for its containers. It has no Docker, and answers late while it has a file."""
     with fleet.running(tmp_path_factory.mktemp("host"), 1) as hosts:
-        hosts["node1"].program("systemctl", "while [ -e slow ]; do touch waiting; sleep 0.1; done; exit 3")
+        hosts["node1"].program("systemctl", SYSTEMCTL)
         yield hosts
 
 

@@ -214,7 +214,7 @@ def test_a_tag_without_its_link_refuses(cluster: Cluster) -> None:
 
 
 def test_files_that_cannot_be_listed_refuse(cluster: Cluster) -> None:
-    container = cluster.home / "container"
+    container = cluster.home / "container-registry"
     container.write_text(container.read_text().replace("/data:", "/other:"))
     cluster.require_refused("could not list the tags in the registry's files")
 

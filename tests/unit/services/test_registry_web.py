@@ -184,7 +184,7 @@ def test_the_password_of_the_registry_stays_secret(monkeypatch: pytest.MonkeyPat
     assert isinstance(secret, Secret)
     assert secret.reveal() == "cmVhZGVyOmNvcnJlY3QgaG9yc2U="
     assert redact("Setting basic auth header: cmVhZGVyOmNvcnJlY3QgaG9yc2U=") == "Setting basic auth header: ***"
-    change = container(site(more=SECURE)).plan("image=sha256:1 null\ncontainer=\n")
+    change = container(site(more=SECURE)).plan(with_containers(images={"sha256:1": {}}, tagged="sha256:1").state())
     assert change is not None
     assert "env REGISTRY_BASIC_AUTH: (secret)" in change.diff
 

@@ -533,7 +533,7 @@ def test_an_absent_container_is_created() -> None:
 
 def test_an_id_that_begins_with_the_name_is_no_match() -> None:
     inspected = CONTAINERS["registry"]
-    assert changed(registry(name=inspected["Id"][:12]), state(inspected)).actions == ("create",)
+    assert changed(registry(name=inspected["Id"][:12], ports={}), state(inspected)).actions == ("create",)
 
 
 def test_a_plan_works_before_docker_and_images_are_there(tiny: tuple[Image, str]) -> None:
