@@ -93,6 +93,7 @@ class Host:
     files: dict[str, str] = field(default_factory=dict)
     modified: dict[str, float] = field(default_factory=dict)
     directories: set[str] = field(default_factory=set)
+    modes: dict[str, int] = field(default_factory=dict)
     data: set[str] = field(default_factory=set)
     """The directories that contain data: of ZooKeeper, of a master, of an app."""
     processes: dict[str, Process] = field(default_factory=dict)

@@ -13,6 +13,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, ClassVar, Protocol
@@ -24,12 +25,14 @@ import urllib3
 
 from runbook import chapter, concurrency, settings
 from runbook.errors import HostUnreachable, RunbookError
+from runbook.facts.fact import AnyFact
 from runbook.facts.host import FactBatch
 from runbook.operations.backup import configuration
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
 from runbook.remote.engine import fetching
 from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.step import NO_PROBE
 from runbook.remote.gates import request as gate_request
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import Frame, Piece, Transcript
@@ -42,7 +45,7 @@ from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site
 
-from . import network, shell
+from . import facts, network, shell
 from .invariants import Entry, check_data
 from .model import Cluster, Host, Refused
 from .network import NotModelled
@@ -75,6 +78,7 @@ class World:
     run: ClassVar[HostRun | None] = None
     naps: ClassVar[int] = 0
     batches: ClassVar[dict[str, FactBatch]] = {}
+    shown: ClassVar[dict[str, tuple[object, facts.Shown]]] = {}
 
 
 def _ignore(*arguments: object, **options: object) -> None:
@@ -125,15 +129,31 @@ def _read_stream(session: SshSession, script: str, label: str, **options: object
     yield shell.archive(host, script)
 
 
+@dataclass
+class _Answered(Frame):
+    """In the place of the output of a script of facts, their answers."""
+
+    answers: dict[AnyFact, Any] = field(default_factory=dict)
+
+
+def _shown(cluster: Cluster, host: Host) -> facts.Shown:
+    """Return the state of a host, which is made once while that stays as it is."""
+    key = cluster.moment, cluster.now, frozenset((*host.enabled, *host.directories, *host.data)), host.refused
+    if World.shown.get(host.name, (None,))[0] != key:
+        World.shown[host.name] = key, facts.shown(cluster, host)
+    return World.shown[host.name][1]
+
+
 def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> Frame:
     if batch := World.batches.get(piece.text):
-        return shell.fetch(process.cluster, host, batch)
+        model = _shown(process.cluster, host)
+        return _Answered(status=0, answers={fact: model.answer(fact) for fact in batch.facts})
     if run is None:
         return Frame(shell.answer(process.cluster, host, piece.text), status=0)
     kind, _, index = piece.key.partition("-")
     planned = run._runs[int(index)]
     if kind == "probe":
-        return Frame(shell.probe(process.cluster, host, planned.step), status=0)
+        return Frame("" if piece.text == NO_PROBE else shell.probe(host, planned.step), status=0)
     try:
         with process.acting(host.name, planned.step.label):
             shell.perform(process.cluster, host, planned.step, planned.attempted)
@@ -245,6 +265,8 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(SshSession, "execute", _execute)
         patch.setattr(HostRun, "_execute", _telling_the_steps(HostRun._execute))
         patch.setattr(fetching, "script_of", _script_of)
+        patch.setattr(fetching, "_fetched", lambda frame: frame)
+        patch.setattr(FactBatch, "answers", lambda batch, frame: frame.answers)
         patch.setattr(socket, "socket", _no_socket)
         patch.setattr(socket, "create_connection", _Connection)
         patch.setattr(zookeeper_session, "KazooClient", lambda members, **_: Kazoo(World.process, members))
@@ -263,7 +285,6 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setenv("MODEL_PASSWORD", "a-password-of-the-model")
         patch.setattr(syslog, "steps", lambda site: ())
         for kind in shell.SETTLED:
-            patch.setattr(kind, "probe", lambda step: ":")
             patch.setattr(kind, "needed_facts", ())
             patch.setattr(kind, "plan", _ignore)
         # What only explains or displays something takes most of the time.

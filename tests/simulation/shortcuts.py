@@ -12,10 +12,8 @@ import pytest
 from runbook import events
 from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
-from runbook.remote.engine import run as engine
 from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import Piece
 from runbook.rollout import outline
 from runbook.services.common import typed_table
 from runbook.services.common.daemon import addresses
@@ -25,7 +23,6 @@ from runbook.services.zookeeper import config, running
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
-from runbook.steps import EditedFile, File
 from runbook.store import store
 from runbook.views import tables
 
@@ -96,7 +93,6 @@ _FUNCTIONS = {
     tables.text_rows: _remembered(tables.text_rows, _content),
 }
 _METHODS = [
-    *((kind, "plan", _remembered(kind.plan, _identities)) for kind in (File, EditedFile, zookeeper.Settings)),
     (Site, "check_secrets", _remembered(Site.check_secrets, lambda site, chapters: (id(site), *chapters))),
     (config.ZooCfg, "parse", _remembered(config.ZooCfg.parse, lambda *arguments: repr(arguments))),
     (config.ServerLine, "parse", functools.cache(config.ServerLine.parse)),
@@ -124,11 +120,3 @@ def install(patch: pytest.MonkeyPatch) -> None:
     for owner, name, faster in (*_references(), *_METHODS):
         patch.setattr(owner, name, faster)
     patch.setattr(events, "redact_data", lambda event: event)  # the model has no secrets
-    # No shell reads the text of a step's probe.
-    patch.setattr(engine._StepRun, "probe", lambda run: "")
-    patch.setattr(engine, "probe_pieces", lambda probes: list(map(_piece, probes)))
-
-
-@functools.cache
-def _piece(key: str) -> Piece:
-    return Piece(key, "")

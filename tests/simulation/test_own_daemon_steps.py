@@ -11,12 +11,13 @@ import pytest
 from runbook.chapter import Chapter, section
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change, Step
-from runbook.services.guarding.step import SEPARATOR, JudgedStep
+from runbook.services.common.daemon.process import ProcessSearch
+from runbook.services.guarding.step import JudgedStep
 from runbook.steps import File, Package, Service
 
 from . import commands, shell
 from .commands import Run
-from .model import MASTER, SLAVE, ZOOKEEPER, Cluster, Host
+from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Setup
 from .parameters import Parameters
 from .simulation import Simulation, _file, simulated
@@ -51,12 +52,7 @@ def simulation() -> Iterator[Simulation]:
 @pytest.fixture
 def own(simulation: Simulation) -> Iterator[Own]:
     """Runs steps on all hosts, in a chapter that stands in for chapter 2."""
-    probe, perform = shell.probe, shell.perform
-
-    def probing(cluster: Cluster, host: Host, step: Step) -> str:
-        plain = _resolved(step)
-        state = probe(cluster, host, plain) + (f"Id={plain.name}.service\n" if isinstance(plain, Service) else "")
-        return f"{state}\n{SEPARATOR}\n{probe(cluster, host, step.judge)}" if isinstance(step, JudgedStep) else state
+    perform = shell.perform
 
     def run(steps: list[Step], rolling: bool = False, plan: Run | None = None, **options: str) -> Run:
         class OwnChapter(Chapter):
@@ -148,8 +144,7 @@ def test_no_setting_is_written_if_the_own_gate_is_refused(own: Own) -> None:
 
 
 def test_no_setting_is_written_if_the_plan_of_the_restart_refuses(own: Own, monkeypatch: pytest.MonkeyPatch) -> None:
-    flags = shell._flags
-    monkeypatch.setattr(shell, "_flags", lambda host, name: f"{flags(host, name)}launch_unit=other\n")
+    monkeypatch.setattr(ProcessSearch, "owner", lambda search, process: "other")
     path = "/etc/mesos-master/offer_timeout"
     run = own([File(path, "1mins\n"), Service(MASTER, restart_if_newer=(path,))])
     assert "under other.service" in str(run.error)

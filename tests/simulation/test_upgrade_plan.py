@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from . import shell
+from runbook.services.mesos.forecast import ENDED_TASKS
+
 from .moves import Command, Edit, Setup
 from .parameters import Parameters
 from .simulation import Simulation, simulated
@@ -33,11 +34,9 @@ def test_the_plan_shows_each_restart(simulation: Simulation) -> None:
     assert restarted == masters | {(f"node{number}", "service mesos-slave") for number in "34"}
 
 
-def test_the_plan_has_the_gate_of_a_restart_that_ends_tasks(
-    simulation: Simulation, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    settings = shell._slave_settings
-    monkeypatch.setattr(shell, "_slave_settings", lambda host: [*settings(host), "destroyed=yes\n"])
+def test_the_plan_has_the_gate_of_a_restart_that_ends_tasks(simulation: Simulation) -> None:
+    for host in simulation.cluster.hosts.values():
+        simulation.cluster.write(host, ENDED_TASKS, "")
     simulation.play(Command(mode="plan"))
     assert {entry["name"] for entry in entries(simulation, "gate_expected")} == {"upgrade", "interrupt-tasks"}
     # Chapter 3 may begin before the slaves have found the new leader. It then stops: their tasks are unknown.
