@@ -50,9 +50,9 @@ SHARED, OWN = layer("shared", 1 << 20), layer("own")
 DOCKER = """\
 echo "$*" >> docker.log
 case $* in
-  (*'{{.Id}} registry') echo 1;;
-  (*' container={{json .}} 1') cat container;;
-  ('exec 1 cat '*) echo 'storage: {filesystem: {rootdirectory: /images}}';;
+  ('inspect --type container registry') cat container;;
+  ('ps '*) echo 'CONTAINER ID';;
+  ('exec 1 head '*) printf '%s\\n' "==> $7 <==" 'storage: {filesystem: {rootdirectory: /images}}';;
 esac"""
 
 
@@ -115,8 +115,14 @@ def part(daemon: Daemon, *images: str, data: str = "data", version: str = "2.8")
         images={"registry": {"tag": f"registry:{version}", "file": "r.tar", "sha256": "a" * 64}},
     )
     binds = [f"{daemon.directory / data}:/images"]  # not `registry.data_dir`
-    container = {"Id": "1", "Name": "/registry", "Config": {}, "HostConfig": {"Binds": binds}}
-    (daemon.host.home / "container").write_text(f"container={json.dumps(container)}\n")
+    container = {
+        "Id": "1",
+        "Name": "/registry",
+        "Config": {},
+        "HostConfig": {"Binds": binds},
+        "State": {"Running": True},
+    }
+    (daemon.host.home / "container").write_text(json.dumps([container]))
     hosts = Hosts.of(site)
     return RegistryPart(daemon.stack.enter_context(hosts), BackupSelection(images=images))
 
@@ -405,8 +411,9 @@ def test_schema_1_is_repaired_but_is_an_obstacle_on_registry_3(daemon: Daemon, t
 def test_read_only_registry_is_known_before_any_change(daemon: Daemon, tmp_path: Path) -> None:
     restoring = part(daemon)
     backup = saved(restoring, tmp_path / "store")
-    container = {"Name": f"/{restoring.site.registry.container}", "Config": {"Env": [READ_ONLY + '={"enabled":true}']}}
-    daemon.program("docker", f"[ $1 != inspect ] || echo '{json.dumps(container)}'")
+    file = daemon.host.home / "container"
+    (container,) = json.loads(file.read_text())
+    file.write_text(json.dumps([container | {"Config": {"Env": [READ_ONLY + '={"enabled":true}']}}]))
     (condition,) = restoring.preconditions(backup, restoring.plan(backup))
     assert not condition.probe().holds
 
