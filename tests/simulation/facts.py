@@ -139,8 +139,6 @@ def _zookeeper(model: Shown, host: Host) -> None:
 def _mesos(model: Shown, host: Host, daemon: str) -> None:
     fragment = f"/usr/lib/systemd/system/{daemon}.service"
     model.write(fragment, f"[Service]\nExecStart=/usr/bin/mesos-init-wrapper {daemon[6:]}\nKillMode=process\n")
-    if f"/etc/{daemon}/work_dir" not in host.files:
-        model.write(f"/etc/{daemon}/work_dir", f"{_WORK_DIR}\n")
     state = {"fragment": fragment, "enablement": "enabled" if daemon in host.enabled else "disabled"}
     if daemon == SLAVE and host.restarts_at is not None:
         state |= {"active": "activating", "sub": "auto-restart"}
@@ -162,7 +160,6 @@ def _launched(daemon: str, items: tuple[tuple[str, str], ...]) -> tuple[list[str
     for path in defaults:
         shell.source(path)
     flags = {flag: shell.variables[name] for name, flag in _FLAGS_OF_VARIABLES.items() if shell.variables.get(name)}
-    flags["work_dir"] = _WORK_DIR
     flags |= {path.rpartition("/")[2]: text.strip() for path, text in items if path.startswith(f"/etc/{daemon}/")}
     return [f"--{name}={value}" for name, value in flags.items()], shell.variables
 

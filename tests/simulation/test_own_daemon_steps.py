@@ -15,7 +15,7 @@ from runbook.services.common.daemon.process import ProcessSearch
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import File, Package, Service
 
-from . import commands, shell
+from . import commands, facts, shell
 from .commands import Run
 from .model import MASTER, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, Incident, Setup
@@ -52,7 +52,13 @@ def simulation() -> Iterator[Simulation]:
 @pytest.fixture
 def own(simulation: Simulation) -> Iterator[Own]:
     """Runs steps on all hosts, in a chapter that stands in for chapter 2."""
-    perform = shell.perform
+    shown, perform = facts.shown, shell.perform
+
+    def with_aliases(cluster: Cluster, host: Host) -> facts.Shown:
+        model = shown(cluster, host)
+        model.unit(ZOOKEEPER, host.processes[ZOOKEEPER].pid if ZOOKEEPER in host.processes else 0)
+        model.units |= {alias: model.units[unit] for alias, unit in ALIASES.items()}
+        return model
 
     def run(steps: list[Step], rolling: bool = False, plan: Run | None = None, **options: str) -> Run:
         class OwnChapter(Chapter):
@@ -71,7 +77,7 @@ def own(simulation: Simulation) -> Iterator[Own]:
         return command
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(shell, "probe", probing)
+        patch.setattr(facts, "shown", with_aliases)
         patch.setattr(shell, "perform", lambda model, host, step, change: perform(model, host, _resolved(step), change))
         yield run
 
