@@ -555,6 +555,8 @@ class ForeignFlags(ReportOnlyStep):
 
     flags: FlagSource
     allowed: frozenset[str] = frozenset()
+    known: Flags | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """The flags, if the section has already read them."""
 
     @property
     def label(self) -> str:
@@ -565,7 +567,7 @@ class ForeignFlags(ReportOnlyStep):
         return self.flags.needed_facts
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, host_of(state))
+        flags = self.known or Flags.read(self.flags, host_of(state))
         flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
         foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
