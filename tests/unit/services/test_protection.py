@@ -15,12 +15,12 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from adopted_hosts import discovery
+from adopted_hosts import discovery, replacing
 from certificates import Authority
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 from local_host import LocalHost
 from loopback import Loopback, Request, answer
-from model_daemons import install_marathon, install_mesos, start, write_unit
+from model_daemons import install_marathon, install_mesos, start, write_flags, write_unit
 from model_host import ModelHost
 
 from runbook.errors import ParameterError, SecretError, ServiceError, StepFailed
@@ -255,18 +255,16 @@ def test_a_master_must_be_protected_after_its_next_start(model: ModelHost, prote
 
 # adopt
 
-PROTECTED = {
-    " ZK zk://": " ZK zk://mesos:hidden-1@",
-    "given=zk zk://": "given=zk zk://marathon:hidden-2@",
-    "given=quorum 1\n": "given=quorum 1\ngiven=?authenticate_http_readwrite \n",
-    "given=master ": "given=http_credentials secret:00\ngiven=ssl_keystore_path /k\ngiven=master ",
-    "assigned=/etc/default/mesos LOGS\n": "assigned=/etc/default/mesos LOGS\nassigned=/etc/default/mesos SSL_ENABLED\n"
-    "variable=/etc/default/mesos SSL_ENABLED true\n",
-}
+
+def protect(model: ModelHost) -> None:
+    replacing({"ZK=zk://": "ZK=zk://mesos:hidden-1@", "LOGS=": "SSL_ENABLED=true\nLOGS="})(model)
+    url = model.files[f"{marathon_steps.CONF}/zk"].text.strip().replace("zk://", "zk://marathon:hidden-2@")
+    write_flags(model, marathon_steps.CONF, {"zk": url, "http_credentials": "a:hidden-3", "ssl_keystore_path": "/k"})
+    write_flags(model, "/etc/mesos-master", {"?authenticate_http_readwrite": ""})
 
 
 def test_adopt_recognises_the_protection_and_writes_no_secret() -> None:
-    found = discovery(site(), node1=PROTECTED)
+    found = discovery(site(), node1=protect)
     text, adopted = accepted(parameters(found, Access(ca=Path("/srv/ca.pem")), "test", []), Path("/srv/test.yml"))
     assert adopted.mesos.model_dump(include={"zk_digest", "credentials", "https", "ca"}, mode="json") == {
         "zk_digest": "env:RUNBOOK_MESOS_ZK_DIGEST",
@@ -283,7 +281,7 @@ def test_adopt_recognises_the_protection_and_writes_no_secret() -> None:
 
 def test_adopt_names_all_secrets_that_it_needs() -> None:
     with pytest.raises(SecretError) as refused:
-        protected(site(), discovery(site(), node1=PROTECTED).surveys, None)
+        protected(site(), discovery(site(), node1=protect).surveys, None)
     assert refused.value.message.count("env:RUNBOOK_") == 4
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,9 +10,11 @@ from typing import Any
 import pytest
 from fake_marathon import FakeMarathon, marathon_site, parameters
 from marathon_answers import VERSION
+from model_docker import running_docker
 
 from runbook.board.actions import Restart, RollBack, Scale
 from runbook.errors import EndpointTimeout, GateRefused, StepFailed
+from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.operations.backup.apps.restore import AppPlanner, SavedApp
 from runbook.remote.engine.step import Change
 from runbook.remote.modes import Mode, Status
@@ -242,11 +243,10 @@ def test_another_image_for_an_app_with_data_has_a_gate(cluster: Cluster, monkeyp
 def test_an_archive_replaces_the_images_of_all_its_tags(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(images, "archived", lambda file: {"web:1": "a", "db:1": "b", "same:1": "c"})
     step = images.Image("web:1", Path("all.tar"), "0" * 64, guard=lambda change, tags: Change(" ".join(tags)))
-    docker = (
-        """timeout() { :; }; docker() { case $6 in db:1) echo 'old []';; same:1) echo 'c []';; *) false;; esac; }"""
-    )
-    state = subprocess.run(["sh", "-c", f"{docker}\n{step.probe()}"], capture_output=True, text=True, check=True).stdout
-    assert step.plan(state).summary == "db:1"
+    host = running_docker()
+    for tag, image_id in {"db:1": "old", "same:1": "c"}.items():
+        host.given[InspectedImage(tag)] = ImageDetails({"Id": image_id, "RepoDigests": []})
+    assert host.plan(step).summary == "db:1"
 
 
 @pytest.mark.parametrize(("state", "gate"), [("TASK_KILLED", None), ("TASK_UNREACHABLE", MOVE_DATA)])
