@@ -465,13 +465,20 @@ def test_further_hosts_are_not_started_after_too_many_errors(fleet: Fleet, error
 # waves
 
 
+RPM_QUERY = """\
+for name; do :; done
+version=$(cat "$HOME/installed" 2>/dev/null) || { echo "package $name is not installed"; exit 1; }
+case $* in (*INSTALLTIME*) echo "$name $version 1";; (*) echo "$version";; esac"""
+
+
 @pytest.fixture
 def packages(fleet: Fleet) -> Fleet:
     """Hosts with doubles of rpm and yum, whose package installs a file."""
     for server in fleet.servers.values():
-        server.program("rpm", 'cat "$HOME/installed" 2>/dev/null')
+        server.program("rpm", RPM_QUERY)
         install = 'echo 1.0-1 > "$HOME/installed"; mkdir "$HOME/etc"; echo theirs > "$HOME/etc/conf"'
-        server.program("yum", f'case "$*" in (*" install "*) {install};; esac')
+        listing = "echo 'Error: No matching Packages to list'; exit 1"
+        server.program("yum", f'case "$*" in (*" install "*) {install};; (*" list "*) {listing};; esac')
     return fleet
 
 
@@ -596,9 +603,7 @@ def test_a_probe_after_a_change_reads_no_shared_answer(fleet: Fleet, server: Ssh
 @pytest.fixture
 def artifact(packages: Fleet, tmp_path: Path) -> Rpm:
     for server in packages.servers.values():
-        server.program(
-            "rpm", 'case $1 in -q) cat "$HOME/installed" 2>/dev/null;; *) echo 1.0-1 > "$HOME/installed";; esac'
-        )
+        server.program("rpm", f'case $1 in -q) {RPM_QUERY};; *) echo 1.0-1 > "$HOME/installed";; esac')
     content = bytes(range(256)) * 4000
     (tmp_path / "marathon.rpm").write_bytes(content)
     return Rpm("marathon", "1.0-1", tmp_path / "marathon.rpm", sha256(content))
