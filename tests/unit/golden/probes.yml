@@ -80,34 +80,34 @@ directory-is-a-file:
   fails: exists and is not a directory
 
 package-installed:
-  step: {Package: {name: bash}}
+  step: {Package: {name: bash, version: 4.2.46-35.el7_9}}
   tree: {}
-  programs: {rpm: "printf '4.2.46-35.el7_9\\n'"}
-  state: "installed=4.2.46-35.el7_9\n"
+  programs: {rpm: "echo bash 4.2.46-35.el7_9 1"}
+  plans: null
 
 package-installed-in-two-versions:
-  step: {Package: {name: kernel}}
+  step: {Package: {name: kernel, version: 3.10.0-2}}
   tree: {}
-  programs: {rpm: "printf '3.10.0-1\\n3.10.0-2\\n'"}
-  state: "installed=3.10.0-2\n"
+  programs: {rpm: "echo kernel 3.10.0-1 1; echo kernel 3.10.0-2 2"}
+  plans: null
 
 package-not-installed:
   step: {Package: {name: bash}}
   tree: {}
   programs: {rpm: "echo 'package bash is not installed'; exit 1", yum: "echo bash.x86_64 4.2.46-35.el7_9 updates"}
-  state: "installed=\noffered=bash.x86_64 4.2.46-35.el7_9 updates \n"
+  plans: install bash 4.2.46-35.el7_9, the newest
 
 rpm-neither-installed-nor-staged:
   step: {Rpm: {package: marathon, version: 1.1.1-1, file: marathon.rpm}}
   tree: {}
   programs: {rpm: "echo 'package marathon is not installed'; exit 1"}
-  state: "installed=\nstaged=no\n"
+  plans: upload and install marathon.rpm
 
 rpm-installed:
   step: {Rpm: {package: marathon, version: 1.1.1-1, file: marathon.rpm}}
   tree: {}
-  programs: {rpm: "echo 1.1.1-1"}
-  state: "installed=1.1.1-1\n"
+  programs: {rpm: "echo marathon 1.1.1-1 1"}
+  plans: null
 
 # as systemd 252 answers `systemctl show`, in its own order
 service:

@@ -478,7 +478,7 @@ def packages(fleet: Fleet) -> Fleet:
         server.program("rpm", RPM_QUERY)
         install = 'echo 1.0-1 > "$HOME/installed"; mkdir "$HOME/etc"; echo theirs > "$HOME/etc/conf"'
         listing = "echo 'Error: No matching Packages to list'; exit 1"
-        server.program("yum", f'case "$*" in (*" install "*) {install};; (*" list "*) {listing};; esac')
+        server.program("yum", f'case "$*" in (*" install "*) {install};; (*" list available "*) {listing};; esac')
     return fleet
 
 
@@ -497,9 +497,9 @@ def test_steps_that_a_package_may_affect_are_probed_after_it(packages: Fleet) ->
         result = hosts.only("node1").apply(with_package(packages))
         assert statuses(result) == {"node1": [CHANGED] * 4}
         assert next(step for step in result if "conf" in step.step).diff.splitlines()[3:] == ["-theirs", "+ours"]
-        assert len(packages["node1"].commands) == 3  # the probe, and two waves
+        assert len(packages["node1"].commands) == 4  # the reading, the offer of yum, and two waves
         hosts.only("node1").apply(with_package(packages))
-        assert len(packages["node1"].commands) == 4
+        assert len(packages["node1"].commands) == 5
 
 
 @pytest.mark.parametrize("without", ["", "chosen"], ids=["this release", "earlier release"])
