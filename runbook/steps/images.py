@@ -31,18 +31,10 @@ from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.remote.ssh.shell import quote, shared_value
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
-
-ASK_DOCKER = f"""\
-command -v docker >/dev/null 2>&1 || {{ echo 'silent=it is not installed'; exit 0; }}
-message={shared_value("timeout 30 docker version 2>&1 >/dev/null")} || {{
-  printf 'silent=%s\\n' "$(printf '%s\\n' "${{message:-no answer within 30 s}}" | tail -n 1)"; exit 0
-}}
-"""
-"""The sh text that ends a probe if Docker does not answer, and prints the reason as `silent=`."""
 
 NO_DOCKER = "echo 'Docker does not answer on this host: chapter 5 installs and starts it' >&2; exit 1\n"
 """The script of a change that needs Docker on a host where it does not answer."""

@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from runbook.chapter import Chapter, section
+from runbook.facts.daemons import ProcessSearch
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change, Step
-from runbook.services.common.daemon.process import ProcessSearch
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import File, Package, Service
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from local_host import LocalHost
+from model_docker import with_image
 from saved_software import DOCKER, MESOS, tar, write_demanding_package, write_software
 
 from runbook.errors import ParameterError, StepFailed
@@ -149,8 +150,8 @@ def test_images_of_undeclared_apps_are_loaded_but_never_replace_one(load: Load) 
     site = load(hosts=hosts)
     _, shop = docker.image_steps(site, site.hosts[1])
     assert shop.tag == "shop:latest"
-    assert len(uploads(shop.plan("image=\nstaged=no\n"))) == 1
-    assert shop.plan(f"image=sha256:{'f' * 64} []\nstaged=no\n") is None
+    assert len(uploads(shop.plan(with_image("").state()))) == 1
+    assert shop.plan(with_image(f"sha256:{'f' * 64}").state()) is None
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from docker_payloads import IMAGE, archive
+from model_docker import with_image
 from mysql_site import SECRETS, site
 
 from runbook.errors import StepFailed
@@ -29,13 +30,13 @@ def loading(tag: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple
 @pytest.mark.parametrize("tag", ["mysql:8", "mysql:lts"])
 def test_a_tag_without_a_minor_version_does_not_move(tag: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for step in loading(tag, tmp_path, monkeypatch):
-        assert step.plan("image=\nstaged=no\n") is not None
+        assert step.plan(with_image("").state()) is not None
         with pytest.raises(StepFailed, match="MySQL's next restart would run it on the data"):
-            step.plan(f"image={IMAGE} []\nstaged=no\n")
+            step.plan(with_image(IMAGE).state())
 
 
 def test_a_tag_with_a_minor_version_may_move(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for listing in ("apps", "pods"):
         monkeypatch.setattr(Marathon, listing, lambda marathon: [])
     for step in loading("mysql:5.7", tmp_path, monkeypatch):
-        assert step.plan(f"image={IMAGE} []\nstaged=no\n") is not None
+        assert step.plan(with_image(IMAGE).state()) is not None
