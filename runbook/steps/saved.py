@@ -139,8 +139,3 @@ def dependencies(site: Site, name: str, version: str) -> tuple[Step, ...]:
     if software and (package := software.package(name, version)) and package.needs:
         return (Dependencies(name, software, package.needs),)
     return ()
-
-
-def presence_probe(*_: object) -> str:
-    """Transitional: `missing_on` and `require_fit` take the facts of a host."""
-    return ""

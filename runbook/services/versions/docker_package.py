@@ -36,8 +36,3 @@ def storage_driver(host: HostFacts) -> tuple[str, str]:
     if not isinstance(report, Found):
         return "", ""
     return report.value.values.get("Storage Driver", ""), report.value.values.get("Supports d_type", "")
-
-
-def docker_probe(preferred: str = "") -> str:
-    """Transitional: use `installed_docker(host)`."""
-    return ""

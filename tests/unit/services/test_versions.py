@@ -20,8 +20,10 @@ from registry_site import site as registry_site
 from docs import versions as documentation
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.facts import FactAnswer, Found, Unknown
+from runbook.facts.containers import RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.files import FileText
+from runbook.facts.logs import LogLines, MatchingLines
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.processes import Processes
 from runbook.facts.system import Clock
@@ -298,7 +300,7 @@ def test_a_file_with_another_version_is_not_installed(tmp_path: Path, contained:
 
 
 def offered(version: str) -> ModelHost:
-    return ModelHost().offer("docker-engine", version)
+    return ModelHost(given={RunningContainers: None}).offer("docker-engine", version)
 
 
 def test_the_newest_docker_is_judged_and_then_installed_by_its_version() -> None:
@@ -307,7 +309,7 @@ def test_the_newest_docker_is_judged_and_then_installed_by_its_version() -> None
     with pytest.raises(StepFailed, match="ContainerConfig"):
         offered("26.1.4-1.el7").plan(step)
     with pytest.raises(StepFailed, match=r"could not determine the newest.*No matching"):
-        ModelHost().plan(step)
+        ModelHost(given={RunningContainers: None}).plan(step)
     assert offered("26.1.4-1.el7").plan(docker.install(site(slave="{containerizers: mesos}")))
     assert offered("26.1.4-1.el7").plan(docker.install(site(), site().hosts[0]))
 
@@ -677,6 +679,11 @@ def test_a_plan_foresees_that_marathon_restarts_for_the_new_library(
     described = site("1.0.4-1")
     with Hosts.of(described, mode=mode) as hosts:
         assert sorted(awaiting_mesos(hosts)) == restarted
-    running = ModelHost().unit("marathon", 7).run(7, "java", "mesosphere.marathon.Main").state()
+    running = (
+        ModelHost(given={MatchingLines: LogLines(())})
+        .unit("marathon", 7)
+        .run(7, "java", "mesosphere.marathon.Main")
+        .state()
+    )
     service = replace(marathon.service(described, described.hosts[0]), awaits_mesos=bool(restarted))
     assert ("configuration" in service.compare(running, frozenset())) == bool(restarted)

@@ -11,6 +11,7 @@ from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
+from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.facts.yum import Offer, OfferedPackage
@@ -21,7 +22,7 @@ from runbook.steps import Package
 
 RECORDED = Path(__file__).parents[2] / "payloads" / "yum-3.4.3"
 ENGINE, NEWEST, EARLIER = "docker-engine", "1.12.6-1.el7.centos", "1.11.1-1.el7.centos"
-OFFERED = ModelHost().offer(ENGINE, NEWEST)
+OFFERED = ModelHost(given={RunningContainers: None}).offer(ENGINE, NEWEST)
 
 # As the real one: it needs fresh metadata, stops at a dead repository, and prefers a package that obsoletes.
 YUM = f"""\
@@ -137,7 +138,7 @@ def test_a_choice_replaces_no_version_that_was_installed_since() -> None:
 
 def test_the_guards_judge_the_chosen_version_and_not_the_newest() -> None:
     step = DockerPackage(ENGINE, None, "0.28.0-1")
-    assert ModelHost().offer(ENGINE, "26.1.4-1.el7").plan(step.with_choice(EARLIER))
+    assert ModelHost(given={RunningContainers: None}).offer(ENGINE, "26.1.4-1.el7").plan(step.with_choice(EARLIER))
     with pytest.raises(StepFailed, match="ContainerConfig"):
         OFFERED.plan(step.with_choice("26.1.4-1.el7"))
 
@@ -146,6 +147,6 @@ def test_the_guards_judge_the_chosen_version_and_not_the_newest() -> None:
 def test_an_own_step_installs_the_version_that_was_judged(chosen: str) -> None:
     step = JudgedStep(Package(ENGINE), DockerPackage(ENGINE)).with_choice(chosen)
     newer = iter([Offer("26.1.4-1.el7")])  # only the step's own first question gets this answer
-    change = ModelHost(given={OfferedPackage: lambda _: next(newer, Offer(NEWEST))}).plan(step)
+    change = ModelHost(given={RunningContainers: None, OfferedPackage: lambda _: next(newer, Offer(NEWEST))}).plan(step)
     assert change is not None
     assert f"install {ENGINE}-{chosen or NEWEST} " in step.script(change)

@@ -10,9 +10,14 @@ from typing import Any
 import pytest
 from local_host import LocalHost
 from model_docker import with_image
+from model_host import ModelHost
 from saved_software import DOCKER, MESOS, tar, write_demanding_package, write_software
 
 from runbook.errors import ParameterError, StepFailed
+from runbook.facts import Unknown
+from runbook.facts.packages import ProvidedVersions
+from runbook.facts.system import ProgramPath
+from runbook.facts.yum import Offer, OfferedPackage
 from runbook.findings import Finding, Severity
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Output
@@ -20,7 +25,7 @@ from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.overview.checks import _software
-from runbook.services.overview.host_report import HostReport, question
+from runbook.services.overview.host_report import PROGRAMS, HostReport
 from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
 from runbook.site import Site
@@ -30,10 +35,13 @@ from runbook.steps.yum import install_exactly
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}
 RPM = """\
-for name; do :; done
-version=$(sed -n "s/^$name //p" "$INSTALLED"); [ -n "$version" ] || exit 1
-case $3 in (present*) echo "present=$name $version";; (*) echo "$version";; esac
+shift 3
+for name; do
+  version=$(sed -n "s/^$name //p" "$INSTALLED")
+  if [ -n "$version" ]; then echo "$name $version 1"; else echo "package $name is not installed"; fi
+done
 """
+WITH_JAVA = ModelHost().write("/usr/bin/java", "", mode=0o755)
 Load = Callable[..., Site]
 
 
@@ -55,7 +63,8 @@ def installed(host: LocalHost, program: Callable[[str, str], None], tmp_path: Pa
     """The file with a line `NAME VERSION` for each installed package."""
     program("rpm", RPM)
     program("yum", f"touch {tmp_path}/yum-was-called")
-    program("docker", "exit 1")
+    program("docker", "echo CONTAINER ID")
+    program("systemctl", "echo LoadState=not-found; echo ActiveState=inactive")
     host.environment["INSTALLED"] = str(file := tmp_path / "installed")
     file.touch()
     return file
@@ -107,7 +116,9 @@ def test_docker_without_a_version_is_the_saved_one(
     assert change is not None
     assert DOCKER in change.summary
     assert uploads(change) == ["docker-engine", "docker-engine-selinux"]
-    assert "yum" not in step.script(change) + review.question(site, site.hosts[0])
+    assert "yum" not in step.script(change)
+    no_yum = ModelHost(given={OfferedPackage: Unknown("yum was called")})
+    assert review.VersionSurvey.read(site, site.hosts[0], no_yum.facts()).newest_docker == Offer(DOCKER)
     assert not (tmp_path / "yum-was-called").exists()
 
 
@@ -121,8 +132,8 @@ def test_another_version_than_the_saved_one_is_refused(load: Load, host: LocalHo
 
 def test_java_is_installed_only_where_there_is_none(load: Load) -> None:
     [step] = saved.java(load())
-    assert uploads(step.plan("")) == ["openjdk"]
-    assert step.plan("needless=yes\n") is None
+    assert uploads(ModelHost(given={ProgramPath: None}).plan(step)) == ["openjdk"]
+    assert ModelHost(given={ProgramPath: "/usr/bin/java"}).plan(step) is None
 
 
 def test_an_existing_zookeeper_stays(load: Load, host: LocalHost, tmp_path: Path) -> None:
@@ -130,7 +141,7 @@ def test_an_existing_zookeeper_stays(load: Load, host: LocalHost, tmp_path: Path
     (tmp_path / "hdp/bin/zkServer.sh").touch()
     step = installation(load(zookeeper={"home": str(tmp_path / "hdp")}))[-1]
     assert host.plan(step) is None
-    assert uploads(step.plan("installed=\njava=yes\nstaged=\n")) == ["zookeeper.tar"]
+    assert uploads(WITH_JAVA.plan(step)) == ["zookeeper.tar"]
 
 
 @pytest.mark.parametrize(
@@ -140,7 +151,7 @@ def test_a_saved_zookeeper_needs_a_supported_version(load: Load, tmp_path: Path,
     archive = tar({"zookeeper/bin/zkServer.sh": b"", f"zookeeper/{jar}": b""}, "w:gz")
     (tmp_path / "software/zookeeper/zookeeper.tar.gz").write_bytes(archive)
     with pytest.raises(StepFailed, match=message):
-        installation(load())[-1].plan("installed=\njava=yes\nstaged=\n")
+        WITH_JAVA.plan(installation(load())[-1])
 
 
 def test_images_of_undeclared_apps_are_loaded_but_never_replace_one(load: Load) -> None:
@@ -178,29 +189,34 @@ def test_a_missing_dependency_is_found_before_any_host_is_asked(load: Load, tmp_
     assert [problem.message for problem in load().missing_files()] == [f"{gone} is missing"]
 
 
-def preflight(site: Site, state: str) -> Finding:
-    return _software(site, HostReport(site.hosts[0], Output(state, status=0), {}))
+def preflight(site: Site, model: ModelHost) -> Finding:
+    model.given[PROGRAMS] = ()
+    return _software(site, HostReport(site.hosts[0], Output(status=0), model.facts(), {}))
 
 
 @pytest.mark.parametrize(
-    ("state", "fits"),
+    ("provided", "has_subversion", "fits"),
     [
-        ("provided=lib 2.1-19", True),
-        ("provided=lib 0:2.1-19", True),
-        ("provided=lib 2.1", True),
-        ("provided=lib 2.1-23", False),
-        ("provided=lib 1:2.1-19", False),
-        ("provided=lib 2.1-23\npresent=subversion 2.1-23", True),
+        ("2.1-19", False, True),
+        ("0:2.1-19", False, True),
+        ("2.1", False, True),
+        ("2.1-23", False, False),
+        ("1:2.1-19", False, False),
+        ("2.1-23", True, True),
     ],
 )
-def test_another_update_level_is_found_by_check_and_plan(load: Load, tmp_path: Path, state: str, fits: bool) -> None:
+def test_another_update_level_is_found_by_check_and_plan(
+    load: Load, tmp_path: Path, provided: str, has_subversion: bool, fits: bool
+) -> None:
     write_demanding_package(tmp_path / "software")
     site = load()
-    assert "--whatprovides lib " in question(site, site.hosts[0])
-    assert preflight(site, state).severity is (Severity.OK if fits else Severity.PROBLEM)
+    model = ModelHost(given={ProvidedVersions("lib"): frozenset({provided})})
+    if has_subversion:
+        model.install("subversion", provided)
+    assert preflight(site, model).severity is (Severity.OK if fits else Severity.PROBLEM)
     if not fits:
         with pytest.raises(StepFailed, match="install subversion from the installation medium"):
-            mesos_package(site).plan(f"installed=\n{state}")
+            model.plan(mesos_package(site))
 
 
 def test_what_the_backup_lacks_is_named(load: Load, tmp_path: Path) -> None:
@@ -209,6 +225,6 @@ def test_what_the_backup_lacks_is_named(load: Load, tmp_path: Path) -> None:
     del contents["packages"][0]
     listed.write_text(json.dumps(contents))
     site = load()
-    assert preflight(site, "").evidence == "the saved software lacks package mesos (node1: I/O error)"
+    assert preflight(site, ModelHost()).evidence == "the saved software lacks package mesos (node1: I/O error)"
     [problem] = site.missing_files()
     assert problem.message.endswith("the backup could not save it (node1: I/O error)")
