@@ -328,6 +328,8 @@ def _called(
             first = next((at for at, word in enumerate(words) if word == name), None)
             if first is None or not (first == 0 or words[0] in WRAPPERS or words[0] == "try" or "=" in words[0]):
                 continue
+            if ("sh", "-c") in zip(words[:first], words[1:], strict=False):  # an argument of a script, as of a fact
+                continue
             if wrong(words[first + 1 :], command):
                 yield " ".join(words)[:120]
 
