@@ -35,6 +35,7 @@ from runbook.steps.yum import install_exactly
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}
 RPM = """\
+[ "$1" != -qf ] || { echo "file $4 is not owned by any package"; exit 1; }
 shift 3
 for name; do
   version=$(sed -n "s/^$name //p" "$INSTALLED")
