@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -328,7 +329,7 @@ def _called(
             first = next((at for at, word in enumerate(words) if word == name), None)
             if first is None or not (first == 0 or words[0] in WRAPPERS or words[0] == "try" or "=" in words[0]):
                 continue
-            if ("sh", "-c") in zip(words[:first], words[1:], strict=False):  # an argument of a script, as of a fact
+            if ("sh", "-c") in pairwise(words[:first]):  # an argument of a script, as of a fact
                 continue
             if wrong(words[first + 1 :], command):
                 yield " ".join(words)[:120]
