@@ -14,7 +14,7 @@ from model_host import ModelHost
 from saved_software import DOCKER, MESOS, tar, write_demanding_package, write_software
 
 from runbook.errors import ParameterError, StepFailed
-from runbook.facts import Unknown
+from runbook.facts.containers import RunningContainers
 from runbook.facts.packages import ProvidedVersions
 from runbook.facts.system import ProgramPath
 from runbook.facts.yum import Offer, OfferedPackage
@@ -35,7 +35,6 @@ from runbook.steps.yum import install_exactly
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}
 RPM = """\
-[ "$1" != -qf ] || { echo "file $4 is not owned by any package"; exit 1; }
 shift 3
 for name; do
   version=$(sed -n "s/^$name //p" "$INSTALLED")
@@ -63,9 +62,7 @@ def load(tmp_path: Path) -> Load:
 def installed(host: LocalHost, program: Callable[[str, str], None], tmp_path: Path) -> Path:
     """The file with a line `NAME VERSION` for each installed package."""
     program("rpm", RPM)
-    program("yum", f"touch {tmp_path}/yum-was-called")
-    program("docker", "echo CONTAINER ID")
-    program("systemctl", "echo LoadState=not-found; echo ActiveState=inactive")
+    program("yum", "exit 1")
     host.environment["INSTALLED"] = str(file := tmp_path / "installed")
     file.touch()
     return file
@@ -109,18 +106,15 @@ def test_a_package_comes_with_the_dependencies_that_the_host_lacks(
     assert host.plan(step) is None
 
 
-def test_docker_without_a_version_is_the_saved_one(
-    load: Load, host: LocalHost, installed: Path, tmp_path: Path
-) -> None:
-    installed.write_text("docker-engine-selinux 1.10.0-1\n")
-    change = host.plan(step := docker.install(site := load()))
+def test_docker_without_a_version_is_the_saved_one(load: Load) -> None:
+    no_yum = ModelHost(given={RunningContainers: None, OfferedPackage: lambda _: pytest.fail("yum was asked")})
+    no_yum.install("docker-engine-selinux", "1.10.0-1")
+    change = no_yum.plan(step := docker.install(site := load()))
     assert change is not None
     assert DOCKER in change.summary
     assert uploads(change) == ["docker-engine", "docker-engine-selinux"]
     assert "yum" not in step.script(change)
-    no_yum = ModelHost(given={OfferedPackage: Unknown("yum was called")})
     assert review.VersionSurvey.read(site, site.hosts[0], no_yum.facts()).newest_docker == Offer(DOCKER)
-    assert not (tmp_path / "yum-was-called").exists()
 
 
 def test_another_version_than_the_saved_one_is_refused(load: Load, host: LocalHost, installed: Path) -> None:
