@@ -29,13 +29,9 @@ class Disk(SingleFact[DiskSpace]):
 
     program = "df"
     script = """\
-path=$1
+case $1 in (/*) path=$1;; (*) path=$PWD/$1;; esac
 while [ -n "$path" ] && [ ! -e "$path" ]; do path=${path%/*}; done
 exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "${path:-/}\""""
-
-    def __post_init__(self) -> None:
-        if not self.path.startswith("/"):
-            raise ValueError(f"{self.path!r} is not an absolute path")
 
     def read(self, fetched: Fetched) -> DiskSpace:
         kind, *numbers, mount = fetched.out.splitlines()[1].split(maxsplit=6)

@@ -10,6 +10,8 @@ from model_daemons import install_marathon, install_mesos, start
 from model_host import ModelHost
 from model_system import networked
 
+from runbook.facts import Unknown
+from runbook.facts.container_files import ContainerFile
 from runbook.facts.files import FileDigest
 from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.operations.adopt.discovery import Access, Discovery, members
@@ -18,6 +20,7 @@ from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.flags import MASTER, SLAVE, master_flags, slave_flags
 from runbook.services.mysql.steps import mysql_app
+from runbook.services.registry.location import CONFIG
 from runbook.services.registry.steps import STORAGE
 from runbook.services.syslog.steps import rules
 from runbook.services.zookeeper.config import PROCESS, server_lines
@@ -55,6 +58,7 @@ def survey(site: Site, host: HostParameters, edit: Edit | None = None) -> HostSu
     model.write("/etc/mesos/zk", f"{site.mesos_zk}\n").write(site.syslog.config, rules(site))
     model.write(f"/var/lib/runbook/artifacts/{'a' * 64}/marathon.rpm", "")
     model.given |= {FileDigest: "a" * 64, RpmFile: PackageVersion("marathon", site.marathon.version)}
+    model.given[ContainerFile(site.registry_web.container, CONFIG)] = Unknown("no such file")
     if "docker" in host.roles:
         model.unit("docker", 7).run(7, "/usr/bin/dockerd")
     installers = {"zookeeper": _zookeeper, "mesos_master": _master, "mesos_slave": _slave, "marathon": _marathon}
@@ -83,7 +87,9 @@ def _zookeeper(model: ModelHost, site: Site, host: HostParameters) -> None:
     model.write(f"{zookeeper.home}/bin/zkServer.sh", "", mode=0o755)
     model.write(f"{zookeeper.pid_dir}/zookeeper_server.pid", "77").write(f"{zookeeper.data_dir}/myid", f"{host.myid}\n")
     options = (f"-Dzookeeper.log.dir={zookeeper.log_dir}", "-cp", f"{zookeeper.home}/bin/../x.jar")
-    model.run(77, "java", *options, PROCESS, config)
+    model.run(
+        77, "java", *options, PROCESS, config, environment={"ZOOPIDFILE": f"{zookeeper.pid_dir}/zookeeper_server.pid"}
+    )
 
 
 def _master(model: ModelHost, site: Site, host: HostParameters) -> None:

@@ -60,7 +60,7 @@ class MemberSurvey:
             if conf_dir == usual:
                 conf_dir = _CONF_DIR
             data_dir = _absolute(process, static.values.get("dataDir", ""))
-            pid_dir = _pid_dir(host, process.pid, data_dir)
+            pid_dir = _pid_dir(host, process, data_dir)
             myid = re.sub("[^0-9]", "", (text_of(host, f"{data_dir}/myid") or "").partition("\n")[0])
         scripts = host.existing(PathStatus(f"{home}/bin/zkServer.sh") for home in dict.fromkeys(homes))
         homes = [script.path.removesuffix("/bin/zkServer.sh") for script in scripts if script.mode & 0o111]
@@ -82,7 +82,9 @@ def _class_path(process: ProcessDetails) -> Iterator[str]:
             yield match[1]
 
 
-def _pid_dir(host: HostFacts, pid: int, data_dir: str) -> str:
-    files = [FileText(f"{directory}/{_PID_FILE}") for directory in ("/run/zookeeper", "/var/run/zookeeper", data_dir)]
-    own = (file for file in host.existing(files) if file.kind == "file" and file.text.strip() == str(pid))
+def _pid_dir(host: HostFacts, process: ProcessDetails, data_dir: str) -> str:
+    named = posixpath.dirname((process.variables or {}).get("ZOOPIDFILE", ""))
+    directories = (named, "/run/zookeeper", "/var/run/zookeeper", data_dir)
+    files = [FileText(f"{directory}/{_PID_FILE}") for directory in directories if directory.startswith("/")]
+    own = (file for file in host.existing(files) if file.kind == "file" and file.text.strip() == str(process.pid))
     return next((posixpath.dirname(file.path) for file in own), "")

@@ -75,6 +75,11 @@ def test_hanging_source_does_not_stop_the_others(host: LocalHost) -> None:
     assert (outputs["hangs.txt"].text, outputs["hangs.txt"].timed_out) == ("begun\n", True)
 
 
+def test_hanging_command_does_not_stop_the_rest_of_its_source(host: LocalHost) -> None:
+    output = run(host, HostSource("hangs.txt", "limited sleep 600; limited echo later"), seconds=4)["hangs.txt"]
+    assert (output.text, output.timed_out) == ("ended by its time limit: sleep 600\nlater\n", True)
+
+
 def test_logs_are_limited_to_the_period(host: LocalHost, tmp_path: Path) -> None:
     lines = {
         "zookeeper.log": "2026-11-30 10:00:00,1 a\n2026-11-30 11:00:00,1 b\n\tat frame\n2026-11-30 13:00:00,1 c\n",

@@ -200,6 +200,7 @@ def test_memory_must_suffice_for_the_roles() -> None:
 )
 def test_directories_share_the_space_of_their_filesystem(kilobytes: int, mount: str, severity: Severity) -> None:
     disks = {Disk: disk(kilobytes * 1024), Disk("/var/lib/zookeeper"): disk(kilobytes * 1024, mount)}
+    disks[Disk(SITE.zookeeper.log_dir)] = disk(GB, "/logs")
     result = finding("disk", ready(given=disks), site("[zookeeper]"))
     assert result.severity is severity
     assert ("1.7 GB free at /, 2 GB required" in result.evidence) == (severity is WARNING)
