@@ -22,45 +22,36 @@ from tempfile import TemporaryDirectory
 from typing import Any, NoReturn, cast
 from unittest.mock import patch
 
-import pandas as pd
 import paramiko
 import pytest
+from model_host import ModelHost
 from saved_software import write_demanding_package, write_software
 
 import runbook
-from runbook._released import docker as released_docker
-from runbook.board import output
 from runbook.chapter import Chapter
 from runbook.facts import Fact
 from runbook.facts.host import FactBatch
+from runbook.facts.packages import ProvidedVersions, Providers
 from runbook.facts.system import ReaderId
 from runbook.hashing import sha256
-from runbook.operations.adopt import mistakes as adopt_mistakes
-from runbook.operations.adopt import survey as adopt_survey
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.software import archives as software_archives
 from runbook.operations.backup.software import inventory as software_inventory
 from runbook.operations.backup.software import packages as software_packages
-from runbook.operations.backup.start_files import start_files
 from runbook.operations.backup.znodes import scratch_zookeeper
-from runbook.operations.cluster_check import hosts as check_hosts
-from runbook.operations.cluster_check import zookeeper as check_zookeeper
 from runbook.operations.collect import gathering
 from runbook.operations.collect import sources as collect_sources
-from runbook.operations.collect.sources import log_directories
 from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
-from runbook.operations.members.masters import VOTING
 from runbook.operations.move_registry.steps import retired_container
 from runbook.remote import serving
 from runbook.remote.engine.fetching import script_of
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.remote.probes import DOCKER_INFO
-from runbook.remote.queries import probe_pieces
+from runbook.remote.probes import timed
 from runbook.remote.ssh import relay
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.login import Login
@@ -71,53 +62,37 @@ from runbook.remote.ssh.streams import KEEP_INPUT, TAKE_INPUT, with_input
 from runbook.remote.ssh.sudo import SUDO_TEXT
 from runbook.remote.ssh.uploads import placing
 from runbook.rollout import anchors
-from runbook.rollout.resuming.attempts import UPTIME
 from runbook.secrets import Secret
-from runbook.services.common import logs
-from runbook.services.common.daemon.addresses import connection_file, lookup_script
-from runbook.services.common.daemon.configured import in_place
+from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.fitting import RefusedSettings
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
-from runbook.services.docker import client as docker_client
-from runbook.services.docker import diagnose as docker_diagnose
 from runbook.services.docker import steps as docker_steps
-from runbook.services.docker import tables as docker_tables
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.guarding.step import JudgedStep
-from runbook.services.marathon import restore_guard, stalls, temporary
+from runbook.services.marathon import restore_guard, temporary
 from runbook.services.marathon import steps as marathon_steps
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.recovery import CrashDrill
-from runbook.services.mesos import forecast, workload
 from runbook.services.mesos import steps as mesos_steps
-from runbook.services.mesos.chapter import MesosMasters
-from runbook.services.mesos.checks import REPLICA, master_probe
-from runbook.services.mesos.diagnose import DESTROYED
 from runbook.services.mesos.flags import ListFlag, flag_source
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
-from runbook.services.mysql import checks as mysql_checks
 from runbook.services.mysql import client as mysql_client
-from runbook.services.mysql import diagnose as mysql_diagnose
-from runbook.services.mysql import host as mysql_host
 from runbook.services.mysql import scratch as mysql_scratch
 from runbook.services.mysql import steps as mysql_steps
 from runbook.services.mysql.console import console_script
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import SqlItem
-from runbook.services.mysql.places import DataPlaces
-from runbook.services.overview import host_report, leftovers
-from runbook.services.overview.chapter import Overview
 from runbook.services.registry import chapter as registry_chapter
 from runbook.services.registry import checks as registry_checks
-from runbook.services.registry import garbage, storage, trust
+from runbook.services.registry import garbage, storage
 from runbook.services.registry import steps as registry_steps
 from runbook.services.registry.certificate import Certificate
-from runbook.services.registry.container import ContainerReport, inspect_script
+from runbook.services.registry.container import ContainerReport
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.location import STORAGE, RegistrySettings
 from runbook.services.registry.manifests import Descriptor, Manifest
@@ -126,12 +101,8 @@ from runbook.services.registry.trust import Trust
 from runbook.services.registry_web import diagnose as web_diagnose
 from runbook.services.registry_web import steps as web_steps
 from runbook.services.syslog import steps as syslog
-from runbook.services.versions.inventory import Inventory
 from runbook.services.zookeeper import boot as zookeeper_boot
-from runbook.services.zookeeper import report as zookeeper_report
 from runbook.services.zookeeper import steps as zookeeper
-from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.connection import READ_URL
 from runbook.services.zookeeper.install import Installation, installation
 from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
@@ -141,7 +112,7 @@ from runbook.steps.containers import Container
 from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.saved import Dependencies
-from runbook.steps.units import ReportOnlyStep, SafePaths, command_probe
+from runbook.steps.units import ReportOnlyStep, SafePaths
 
 PACKAGE = Path(runbook.__file__).parent
 PRODUCTION = PACKAGE.parent / "parameters" / "production.yml"
@@ -405,11 +376,9 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     address, (host, *_) = site.registry_address or "", site.hosts
     digest = f"sha256:{'a' * 64}"
     manifest = Manifest("library/x", "", digest, b"", Descriptor("", digest, 1), (Descriptor("", digest, 1),))
-    running = pd.DataFrame([("node1", "t.1", ID)], columns=["host", "task", "id"])
     account = mysql_client.Account("root", Secret("secret"))
     web_ui = ContainerReport(host, "registry-web", inspected={"State": {"Running": True, "Pid": 12}})
     drill = CrashDrill({"cmd": "true"}, {"id": "hello.1", "host": host.address}, site.names)
-    directory, marathon, masters = site.syslog.log_dir, "marathon", "mesos-master"
 
     def ask(call: Callable[[Hosts], Any]) -> Callable[[], str]:
         return lambda: asked(site, call)
@@ -420,104 +389,39 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     located = patch.object(RegistrySettings, "ask", lambda hosts: REGISTRY)
     anchor = anchors.Anchor("20261221T000000Z-lab-000000", "a" * 64)
     return {
-        "_released.docker.logs": ask(lambda hosts: released_docker.logs(hosts, host.name, ID)),
-        "board.output.tail": ask(lambda hosts: output.tail(hosts, host.name, "hello.1", "stderr")),
-        "operations.adopt.mistakes.left_behind": ask(lambda hosts: list(adopt_mistakes.left_behind(site, hosts))),
-        "operations.adopt.survey._daemons": lambda: adopt_survey.daemon_steps(site)["marathon"].probe(),
-        "operations.backup.start_files.start_files": ask(lambda hosts: start_files(hosts, host)),
-        "operations.adopt.survey._with_names": lambda: lookup_script("zk1"),
-        "operations.adopt.survey.machines": ask(adopt_survey.machines),
-        "operations.adopt.survey.survey": lambda: f"(\n{adopt_survey.HOST}\n)\n{adopt_survey.CONTAINERS}",
-        "operations.cluster_check.chapter.ClusterCheck._judged": lambda: (
-            check_zookeeper.QUESTION + check_hosts.question(site)
-        ),
         "operations.backup.software.archives.save_zookeeper": lambda: software_archives.zookeeper_scripts(site)[0],
-        "operations.backup.software.inventory.ask.ask_one": lambda: software_inventory.question(site, host),
-        "operations.backup.software.packages._save_rebuilt": lambda: dict(_of_software())["software: state"],
         "operations.collect.chapter.CollectDiagnostics._gather_host": lambda: collecting(site),
+        "operations.cluster_check.hosts.ask": lambda: timed(":"),
+        "services.overview.host_report.ask": lambda: timed(":"),
+        "services.zookeeper.chapter.ZooKeeper._find_causes": lambda: timed(":"),
         "operations.members.chapter._answering": lambda: ":",
-        "operations.members.ensemble.EnsembleOperation._running_members": lambda: zookeeper.RunningMember.probe(site),
         "operations.drills.faults.InjectedFault.undo": ask(
             lambda hosts: faults.frozen(site, DRILLS["host"]).undo(hosts, host.name, "record")
         ),
-        "operations.members.masters.voters": lambda: logs.milestones_probe(directory, masters, VOTING),
-        "operations.members.steps.require_empty": ask(lambda hosts: member_steps.require_empty(hosts, directory)),
-        "remote.hosts.Hosts.read": ask(lambda hosts: Hosts.read(hosts, "/etc/x")),
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
-        "rollout.resuming.attempts._rebooted": lambda: UPTIME,
         "remote.serving.ask.ask_one": lambda: serving.script("127.0.0.1", 9),
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
-        "services.versions.inventory.Inventory.ask": ask(Inventory.ask),
-        "services.common.logs._run": ask(lambda hosts: logs.links(hosts, directory, masters)),
-        "services.common.logs.last_lines": ask(lambda hosts: logs.last_lines(hosts, directory, (masters,), 5)),
-        "services.common.daemon.configured.in_place": ask(
-            lambda hosts: in_place(hosts, host.name, [mesos_steps.quorum(site)], "")
-        ),
-        "services.common.logs.explain": ask(lambda hosts: logs.explain(hosts, marathon, ())),
         "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
-        "services.docker.client.daemon_states": ask(docker_client.daemon_states),
-        "services.docker.client.last_lines": ask(lambda hosts: docker_client.last_lines(hosts, running)),
-        "services.docker.diagnose.explain": ask(lambda hosts: docker_diagnose.explain(site, hosts)),
-        "services.docker.steps.apply_with_restarts": ask(lambda hosts: docker_steps.apply_with_restarts(hosts, ())),
-        "services.docker.tables.units_table": ask(lambda hosts: docker_tables.units_table(site, hosts)),
-        "services.docker.tables.images_table": ask(lambda hosts: docker_tables.images_table(site, hosts)),
-        "services.marathon.chapter.MarathonChapter.installed": ask_in(MarathonChapter, "installed"),
-        "services.marathon.chapter.MarathonChapter._is_inherited": ask_in(MarathonChapter, "installed"),  # the same
-        "steps.images._are_inherited": registry_steps.image(site).probe,
         "services.marathon.chapter.MarathonChapter.lost_hosts": ask_in(MarathonChapter, "lost_hosts"),
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),
-        "services.marathon.stalls.journals": ask(stalls.journals),
         "services.marathon.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
-        "services.marathon.temporary.without_nc": ask(temporary.without_nc),
-        "services.mesos.chapter.MesosChapter._versions": ask_in(MesosMasters, "_versions"),
-        "services.common.daemon.directories.DaemonDirectories.run_probe": lambda: forecast.probe_of(site),
-        "services.common.daemon.flags.Flags.ask": lambda: master_probe(site),
-        "services.common.daemon.launch.LaunchQuery.ask": ask(flag_source(masters).query.ask),
-        "operations.collect.sources.log_directories": ask(lambda hosts: log_directories(hosts, host)),
-        "services.mesos.checks.catching_up": lambda: logs.milestones_probe(directory, masters, REPLICA),
-        "services.mesos.slaves.RollingSlaves.is_back": lambda: logs.milestones_probe("/var/log", "x", {"x": DESTROYED}),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.durability.DurabilityTest.perform": lambda: f"docker kill {ID}",
-        "services.mesos.workload.MesosWorkload.ask": lambda: workload.PROBE,
-        "services.mysql.checks.runs": lambda: mysql_checks.options_question(ID),
-        "services.mysql.diagnose.ended_containers": lambda: mysql_diagnose.log_script(ID),
-        "services.mysql.diagnose.exposed_passwords": ask(mysql_diagnose.exposed_passwords),
-        "services.mysql.host.DataHost.ask": ask(mysql_host.DataHost.ask),
-        "services.mysql.places.DataPlaces.ask": ask(lambda hosts: DataPlaces.ask(hosts, mysql_host.DataHost(), ())),
-        "services.overview.chapter.Overview.addresses": ask_in(Overview, "addresses"),
-        "services.overview.chapter.Overview.software": ask_in(Overview, "software"),
-        "services.overview.host_report.ask": lambda: "".join(
-            f"(\n{host_report.question(site, member)})\n" for member in site.hosts
-        ),
-        "services.overview.leftovers.table": ask(lambda hosts: leftovers.table(site, hosts)),
         "services.registry.chapter.RegistryChapter._up": ask_in(registry_chapter.RegistryChapter, "_up"),
-        "services.registry.chapter.RegistryChapter.explain_failure": lambda: docker_diagnose.LAST_START,
         "services.registry.checks.reached": ask(registry_checks.reached),
         "services.registry.checks.on_disk": located(ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1"))),
-        "services.registry.location.RegistrySettings.ask": ask(RegistrySettings.ask),
         "services.registry.checks._push_and_pull": lambda: registry_checks.round_trip_script(
             site, "x:1", f"{address}/x:1"
         ),
-        "services.registry.checks.name_conflict": ask(
-            lambda hosts: registry_checks.name_conflict(hosts, "x:1", f"{address}/x:1", "x", "1")
-        ),
         "services.registry.checks._pull": lambda: registry_checks.pull_script(site, f"{address}/x@{digest}"),
-        "services.registry.container.inspect": lambda: inspect_script("registry", 20),
         "services.registry.garbage.dry_run": lambda: garbage.dry_run_script(site, True, "/opt/registry"),
-        "services.registry.garbage.require_desired_container": ask(garbage.require_desired_container),
         "services.registry.storage.findings": located(ask(lambda hosts: list(storage.findings(hosts)))),
-        "services.registry.trust.of": ask(lambda hosts: trust.of(hosts, address)),
         "services.registry_web.diagnose.collect": lambda: web_diagnose.registry_script(8600),
         "services.registry_web.diagnose._report_web_ui": lambda: web_diagnose.web_ui_script(
             web_ui, 8400, ("10.0.0.1", 8600)
         ),
         "services.syslog.steps.delivered.deliver": ask(lambda hosts: syslog.delivered(site, hosts)),
-        "services.zookeeper.connection.connection_steps": lambda: READ_URL,
-        "services.zookeeper.running.running_members": ask_in(ZooKeeper, "_running_members"),
-        "services.zookeeper.chapter.ZooKeeper._member_files": ask_in(ZooKeeper, "_member_files"),
-        "services.zookeeper.chapter.ZooKeeper.logs": ask_in(ZooKeeper, "logs"),
-        "services.zookeeper.chapter.ZooKeeper._find_causes": lambda: zookeeper_report.probe(site),
     }
 
 
@@ -542,7 +446,6 @@ def _of_software() -> Iterator[tuple[str, str]]:
     """Yield the scripts that save software, and those that install it."""
     package = software_inventory.InstalledPackage("mesos", "0.28.0-2", "x86_64", "a" * 40)
     yield "software: originals", BEATING + software_packages.originals_script([package])
-    yield "software: state", software_packages.state_script(package)
     yield "software: files", software_packages.files_script(["/etc/it's one"])
     yield "software: ZooKeeper", software_archives.zookeeper_scripts(site())[1]
     yield "software: image", software_archives.image_script(software_inventory.UsedImage(f"sha256:{ID}", "x:1"))
@@ -554,7 +457,10 @@ def _of_software() -> Iterator[tuple[str, str]]:
         software = write_demanding_package(write_software(Path(directory)))
         demanding = Dependencies("mesos", software, ("packages/subversion.rpm",))
         yield "software: probe of exact requirements", question(demanding.probe())
-        yield "software: change with omitted settings", demanding.script(demanding.plan("") or Change(""))
+        yield (
+            "software: change with omitted settings",
+            demanding.script(ModelHost(given={Providers: (), ProvidedVersions: None}).plan(demanding) or Change("")),
+        )
 
 
 def _streamed_data(site: Site) -> Mapping[str, str]:
@@ -567,19 +473,15 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "copy of a .frm file": with_input(server.copy_script("/a b.frm", "/c.frm")),
         "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
-        "state of the scratch MySQL": mysql_scratch.STATE + server.free_script("/var/lib/mysql"),
+        "free space of MySQL": server.free_script("/var/lib/mysql"),
         "copy of the registry": "back() { exit 1; }\n" + compare_script("/old", "/new"),
-        "command of a unit": command_probe("docker"),
         "files of the registry": StorageDirectory(Hosts(site, ()), REGISTRY).list_script(),
         "hashes of blobs": StorageDirectory(Hosts(site, ()), REGISTRY).hash_script([f"sha256:{'a' * 64}"]),
         "repair of a blob": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).write_script(f"sha256:{'a' * 64}")),
         "restart of the registry": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).restart_script()),
         "archive of the configuration": backup_configuration.archive_script(site),
-        "state of a data directory": directory.examine_script(),
-        "users of a data directory": backup_data.MOUNTS,
         "archive of a data directory": BEATING + directory.archive_script(),
         "unpacking of a data directory": with_input(directory.unpack_script()),
-        "size of a data directory": directory.usage_script(),
         "mark of a data directory": directory.mark_script(),
         "end of the mark of a data directory": directory.unmark_script(),
         "swap of a data directory": directory.swap_script(datetime(2026, 1, 1, tzinfo=UTC)),
@@ -601,12 +503,9 @@ def collected() -> dict[str, str]:
         parameters = site(*changes)
         for step in steps_of(parameters):
             made[f"{name}: probe of {type(step).__name__}: {step.label}"] = question(step.probe())
-            for query, _ in step.queries:
-                made[f"query {query.variable('')} of {type(step).__name__}"] = query.ask(["a", "b"])
             for change in changes_of(step):
                 what = " ".join(change.actions) or f"{change.summary} {change.observed[:12]}".strip()
                 made[f"{name}: {what} of {type(step).__name__}: {step.label}"] = step.script(change)
-        made["a shared command"] = probe_pieces({"0": (f"{DOCKER_INFO}\n" * 2, ())})[0].setup
         for where, make in questions(parameters).items():
             made[f"{name}: question of {where}"] = question(make())
         made[f"{name}: ExecStartPre of ZooKeeper"] = zookeeper_boot.before_start(parameters)
@@ -622,7 +521,6 @@ def collected() -> dict[str, str]:
         Piece("probe", question("docker ps"), short=True),
     ]
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
-    made["address of a name"] = lookup_script("node1.example.org")
     made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), 20000)
     made["input of a script"] = KEEP_INPUT + TAKE_INPUT
     with patch("runbook.steps.images.archived", return_value={"a:1": ID, "b:1": ID}):

@@ -82,16 +82,6 @@ def heredoc(data: bytes) -> str:
     return f"<<'_END_'\n{encoded}_END_"  # base64 has no underscore
 
 
-def shared(command: str) -> str:
-    """To be deleted with its last caller."""
-    return command.strip()
-
-
-def shared_value(command: str) -> str:
-    """To be deleted with its last caller."""
-    return f"$({command})"
-
-
 def question(script: str) -> str:
     """Return the read-only `script`, extended so that its `docker` commands do not start a stopped Docker.
 

@@ -9,38 +9,141 @@ from pathlib import Path
 
 import pytest
 from fleet import Fleet
-from given_facts import files_shown, printing
+from given_facts import printing
 from local_host import LocalHost, write_program
 from scripts_sent import kinds
 
 from runbook.errors import ApplyFailed
 from runbook.facts import Fact, FactUnknown, Found, Unknown
-from runbook.facts.containers import InspectedContainer, RunningContainers
+from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
+from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer, RunningContainers
+from runbook.facts.contents import DiskUsage, FilesContaining, FileStart
+from runbook.facts.disks import Disk, QuickUsage, XfsHasFileTypes
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
-from runbook.facts.files import FileText
-from runbook.facts.images import InspectedImage
+from runbook.facts.files import (
+    DirectoryLabels,
+    FileDigest,
+    FileEnds,
+    FileText,
+    FileTree,
+    IsShellScript,
+    LinkStatus,
+    Listing,
+    PathStatus,
+    RealPath,
+    WrongLabel,
+)
+from runbook.facts.images import InspectedImage, ListedImages
 from runbook.facts.listeners import ListeningSockets
-from runbook.facts.packages import RpmVersion
-from runbook.facts.processes import Processes
-from runbook.facts.system import ReaderId
-from runbook.facts.units import Unit
+from runbook.facts.logs import Journal, JournalMatches, LogEnd, MatchingLines
+from runbook.facts.names import CanonicalName, Interfaces, NameAddresses
+from runbook.facts.packages import (
+    ChangedFiles,
+    InstalledPackage,
+    OwningPackage,
+    PackageFiles,
+    PackageHeader,
+    ProvidedVersions,
+    Providers,
+    RpmFile,
+)
+from runbook.facts.processes import CommandLines, Environments, Process, Processes, WorkingDirectories
+from runbook.facts.system import (
+    Capacity,
+    Clock,
+    LoadableModule,
+    ProgramPath,
+    Programs,
+    ProgramVersion,
+    ReaderId,
+    Uname,
+    Usage,
+)
+from runbook.facts.units import Enablement, FailedUnits, ManagerEnvironment, SystemdVersion, SystemState, Unit
+from runbook.facts.users import DeniedPaths, UserName
+from runbook.facts.yum import OfferedPackage
 from runbook.remote.engine import fetching
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.daemon.steps import BlockUnitStart
 
+FIND = ("find", "grep", "base64")
 PROGRAMS = {
+    AllContainers(): ("docker",),
+    CanonicalName("localhost"): ("getent",),
+    Capacity(): ("getconf", "grep"),
+    ChangedFiles("mesos"): ("rpm",),
+    Clock(): ("date", "getconf"),
+    CommandLines(): ("grep", "base64"),
+    ContainerFile("abc", "/a"): ("docker",),
+    ContainerLog("abc"): ("docker", "tail"),
+    DeniedPaths("nobody", ("/a",), ()): ("runuser",),
+    DirectoryLabels("/etc"): ("getenforce",),
+    Disk("/etc"): ("df",),
+    DiskUsage("/etc/default"): ("du",),
     DockerInfo(): ("docker",),
-    FileText("/etc/passwd"): ("grep", "head", "base64"),
+    EditedPaths("abc", ("/a",)): ("docker",),
+    Enablement("docker"): ("systemctl",),
+    Environments(): ("grep", "base64"),
+    FailedUnits(): ("systemctl",),
+    FileDigest("/etc/passwd"): ("find", "sha256sum"),
+    FileEnds("/etc/passwd"): ("head", "tail", "base64"),
+    FileStart("/etc/passwd", 4): ("head", "base64"),
+    FileText("/etc/passwd"): FIND,
+    FileTree("/etc/default"): FIND,
+    FilesContaining("/etc/default", ("/etc/passwd",)): ("grep",),
     InspectedContainer("abc"): ("docker",),
     InspectedImage("sha256:abc"): ("docker",),
+    InstalledPackage("mesos"): ("rpm",),
+    Interfaces(): ("ip",),
+    IsShellScript("/etc/profile"): ("sh",),
+    Journal(("-u", "docker")): ("journalctl", "tail"),
+    JournalMatches(("-u", "docker"), pattern="x"): ("journalctl", "grep", "tail"),
+    LinkStatus("/etc/passwd"): FIND,
+    ListedImages(): ("docker",),
     ListeningSockets(): ("ss",),
-    Processes(): ("grep", "head", "base64"),
+    Listing("/etc/default"): FIND,
+    LoadableModule("overlay"): ("modprobe",),
+    LogEnd("/etc/passwd"): ("tail",),
+    ManagerEnvironment(): ("systemctl",),
+    MatchingLines("/etc/passwd", ("root",)): ("grep",),
+    NameAddresses("localhost"): ("getent",),
+    OfferedPackage("mesos"): ("yum",),
+    OwningPackage("/etc/passwd"): ("rpm",),
+    PackageFiles("mesos"): ("rpm",),
+    PackageHeader("mesos"): ("rpm",),
+    PathStatus("/etc/passwd"): FIND,
+    Process(os.getpid()): FIND,
+    Processes(): ("grep", "base64"),
+    ProgramPath("nc"): ("sh",),
+    Programs(("nc",)): ("sh",),
+    ProgramVersion("mesos-slave"): ("mesos-slave",),
+    ProvidedVersions("java"): ("rpm",),
+    Providers(("java",)): ("rpm",),
+    QuickUsage("/etc/default"): ("du",),
     ReaderId(): ("id",),
-    RpmVersion("mesos"): ("rpm",),
+    RealPath("/etc"): ("readlink",),
+    RegistryFiles("/etc/default"): ("find", "grep"),
+    RpmFile("/a.rpm"): ("rpm",),
     RunningContainers(): ("docker",),
+    SystemState(): ("systemctl",),
+    SystemdVersion(): ("systemctl",),
+    Uname(): ("uname",),
     Unit("docker"): ("systemctl",),
+    Usage("mesos-slave"): ("mesos-slave",),
+    UserName("root"): ("getent",),
+    WorkingDirectories(): ("readlink",),
+    WrongLabel("/etc/passwd"): ("restorecon",),
+    XfsHasFileTypes("/"): ("xfs_info",),
 }
+ANSWERS = {
+    (ContainerLog, "docker"): ("is silent", "babbles"),  # a log may contain anything
+    (Journal, "journalctl"): ("is silent", "babbles"),
+    (JournalMatches, "journalctl"): ("is silent", "babbles"),
+    (LoadableModule, "modprobe"): ("fails", "is silent", "babbles"),  # its status is its whole answer
+    (WrongLabel, "restorecon"): ("is silent",),  # it names only wrong labels
+}
+"""The faults that a working program shows too, as an answer."""
 FAULTS = {
     "fails": "echo 'out of luck' >&2; exit 1",
     "hangs": "exec sleep 60",
@@ -55,19 +158,31 @@ def test_every_fact_has_a_case_and_a_script_that_only_fetches() -> None:
     assert [kind for kind in kinds(Fact) if re.search(r"\b(awk|sed|tr|cut|eval|source)\b|(^|\s)\. ", kind.script)] == []
 
 
-@pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize(("fact", "program"), [(fact, name) for fact in PROGRAMS for name in PROGRAMS[fact]], ids=str)
+CASES = [
+    pytest.param(fact, program, fault, id=f"{type(fact).__name__}: {program} {fault}")
+    for fact, programs in PROGRAMS.items()
+    for program in programs
+    for fault in FAULTS
+    if fault not in ANSWERS.get((type(fact), program), ())
+]
+
+
+@pytest.mark.parametrize(("fact", "program", "fault"), CASES)
 def test_a_fault_makes_only_its_own_fact_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fact: AnyFact, program: str, fault: str
 ) -> None:
     if fault == "hangs":
         monkeypatch.setattr(type(fact), "seconds", 0.2)
-    write_program(tmp_path, "rpm", "echo other 1-1")
+    write_program(tmp_path, "rpm", "echo other 1-1 1")
+    write_program(tmp_path, "selinuxenabled", "")
+    write_program(tmp_path, "systemctl", "")
+    write_program(tmp_path, "docker", "")
+    write_program(tmp_path, "journalctl", "")
     write_program(tmp_path, program, FAULTS[fault])
     host = LocalHost("dash", tmp_path, environment={"PATH": f"{tmp_path}:{os.defpath}"}).facts()
-    other = ReaderId() if program == "rpm" else RpmVersion("other")
+    other = ReaderId() if program == "rpm" else InstalledPackage("other")
     host.load([fact, other])
-    assert isinstance(host[other], Found)
+    assert isinstance(host[other], Found) or program == "sh"  # it runs every script
     cause = {"fails": "out of luck", "hangs": "did not answer within 0.2 s"}.get(fault, "no answer|malformed")
     with pytest.raises(FactUnknown, match=f"{cause}|grep: /proc/"):  # a process may end while grep reads
         host.value(fact)
@@ -92,7 +207,7 @@ def test_an_unknown_fact_has_no_truth_value() -> None:
 
 def test_a_broken_database_of_rpm_blocks_no_start(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     broken = "echo 'error: cannot open Packages database' >&2; echo 'package mesos is not installed'; exit 1"
-    monkeypatch.setattr(RpmVersion, "script", broken)
+    monkeypatch.setattr(InstalledPackage, "script", broken)
     with fleet.hosts(Mode.PLAN) as hosts, pytest.raises(ApplyFailed) as failed:
         hosts.only("node1").apply([BlockUnitStart("mesos-master", "mesos")])
     (result,) = failed.value.result
@@ -104,7 +219,6 @@ def test_no_answer_or_error_shows_a_secret(tmp_path: Path) -> None:
     inspected = f'[{{"Id": "a", "Image": "i", "State": {{"Pid": 1}}, "Config": {{"Env": ["A={SECRET}"]}}}}]'
     outputs = {
         DockerInfo(): Fetched(0, f"Server Version: 1.11.1\nHttp Proxy: http://me:{SECRET}@proxy\n"),
-        FileText("/a"): files_shown({"/a": SECRET}),
         InspectedContainer("a"): Fetched(0, inspected),
         InspectedImage("a"): Fetched(0, inspected),
         InspectedImage("cut"): Fetched(0, inspected[:-3]),
@@ -112,7 +226,10 @@ def test_no_answer_or_error_shows_a_secret(tmp_path: Path) -> None:
         Unit("a"): Fetched(1, "", f"cannot run with --password={SECRET}"),
     }
     shown = [repr((fetched, printing({type(fact): fetched})[fact])) for fact, fetched in outputs.items()]
-    with subprocess.Popen("cat", stdin=subprocess.PIPE, env={"A": SECRET}):
-        shown.append(repr(LocalHost("dash", tmp_path).facts()[Processes()]))
+    with subprocess.Popen(["sh", "-c", "read x", SECRET], stdin=subprocess.PIPE, env={"A": SECRET}) as child:
+        host = LocalHost("dash", tmp_path).facts()
+        (tmp_path / "a").write_text(SECRET)
+        asked = (Environments(), CommandLines(), Process(child.pid), FileText(f"{tmp_path}/a"), FileTree(str(tmp_path)))
+        shown += [repr(host[fact]) for fact in (*asked, LogEnd(f"{tmp_path}/a"), FileStart(f"{tmp_path}/a", 20))]
     assert [text for text in shown if SECRET in text] == []
-    assert sum("Found" in text for text in shown) == 6
+    assert sum("Found" in text for text in shown) == 11

@@ -1,83 +1,45 @@
-"""A host's processes, packages, units and containers are read in `runbook/facts/`, and no further module reads them."""
+"""A host's processes, packages, units and containers are read in `runbook/facts/`, and nowhere else."""
 
 from __future__ import annotations
 
 import re
 
-from scripts_sent import strings_of_sh
+from scripts_sent import kinds, strings_of_sh
 
 READS = re.compile(r"/proc/|\brpm -[qV]|\bsystemctl (show|is-active|is-enabled)|\bdocker (info|inspect|ps|images)\b")
 
-OWN_READERS = """
-operations.adopt.survey
-operations.backup.data.directory
-operations.backup.znodes.scratch_zookeeper
-operations.backup.software.archives
-operations.backup.software.inventory
-operations.backup.software.packages
-operations.cluster_check.hosts
-operations.collect.sources
-operations.drills.faults
-remote.probes
-remote.ssh.shell
-services.common.daemon.steps
-services.common.daemon.drift
-services.common.daemon.launch
-services.common.logs
-services.common.machines
-services.docker.client
-services.docker.diagnose
-services.docker.restart
-services.docker.settings
-services.docker.tables
-services.docker.workload
-services.marathon.chapter
-services.marathon.recovery
-services.marathon.stalls
-services.marathon.steps
-services.mesos.chapter
-services.mesos.forecast
-services.mesos.packaging
-services.mesos.reset
-services.mesos.slave_info
-services.mesos.workload
-services.mysql.data_version
-services.mysql.diagnose
-services.mysql.host
-services.mysql.scratch
-services.overview.chapter
-services.overview.checks
-services.overview.host_report
-services.overview.leftovers
-services.registry.checks
-services.registry.container
-services.registry.garbage
-services.registry.location
-services.registry.replacement
-services.registry.steps
-services.registry.trust
-services.syslog.steps
-services.versions.docker_package
-services.versions.inventory
-services.versions.steps
-services.zookeeper.boot
-services.zookeeper.config
-services.zookeeper.process
-services.zookeeper.report
-services.zookeeper.restart
-steps.containers
-steps.daemons
-steps.images
-steps.packages
-steps.requirements
-steps.saved
-steps.services
-steps.units
-steps.yum
-"""
-"""The modules whose scripts read a host by themselves. Remove a module when it asks for facts instead; add none."""
+EXCEPTIONS = {
+    "_released.mesos": "the released `Machine.probe` is sh text; the product does not run it",
+    "operations.backup.data.directory": "the stream of tar watches its own progress",
+    "operations.backup.software.archives": "the stream of `docker save` checks that the tag has not moved",
+    "operations.backup.software.packages": "the stream chooses among the files that it has just downloaded",
+    "operations.backup.znodes.scratch_zookeeper": "starts a server with the Java and the classes of the member",
+    "operations.collect.sources": "saves the raw output of commands for people",
+    "operations.drills.faults": "the fault and its undoing signal the processes of that moment",
+    "remote.probes": "scripts that start or stop a daemon tell it from one in a container",
+    "services.docker.workload": "lists the containers in the script that restarts Docker",
+    "services.marathon.recovery": "finds and kills a task in one script",
+    "services.mesos.reset": "checks each process again before it ends it, and ends those that began meanwhile",
+    "services.mysql.scratch": "removes the containers that it has started",
+    "services.registry.checks": "an active test restores the tag that it has used",
+    "services.registry.garbage": "checks the container in the script that deletes its files",
+    "services.registry.steps": "waits for the reload that it has requested",
+    "services.syslog.steps": "the text that logrotate runs",
+    "services.versions.steps": "keeps units and settings as they were while yum replaces a package",
+    "services.zookeeper.boot": "the text of the unit's ExecStartPre",
+    "services.zookeeper.process": "finds the process and its unit in the script that stops or starts it",
+    "steps.containers": "checks and waits for the container that it changes",
+    "steps.images": "checks the tag after `docker load`, before the archive is removed",
+    "steps.services": "waits for the process that it starts or stops",
+    "steps.yum": "reports what a transaction has changed, and undoes a wrong one",
+}
+"""The modules that look at a host by a script of their own, and why. No plan and no guard reads from one of these."""
 
 
 def test_no_further_module_reads_a_host_by_itself() -> None:
     readers = {module for module, _, text in strings_of_sh() if READS.search(text)}
-    assert {module for module in readers if not module.startswith("facts.")} == set(OWN_READERS.split())
+    assert {module for module in readers if not module.startswith("facts.")} == set(EXCEPTIONS)
+
+
+def test_only_commands_have_a_probe() -> None:
+    assert {kind.__name__ for kind in kinds() if "probe" in vars(kind)} == {"Command", "JudgedStep"}

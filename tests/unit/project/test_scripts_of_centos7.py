@@ -28,8 +28,6 @@ from scripts_sent import (
     strings_of_sh,
 )
 
-from runbook.services.common.daemon import launch
-
 PARSERS = {**SHELLS, "busybox": ["busybox", "ash"]}
 """dash, bash in POSIX mode, the bash 4.2 in RUNBOOK_OLD_BASH, if it is set, and the ash of busybox."""
 
@@ -57,15 +55,16 @@ def test_every_read_only_script_is_checked() -> None:
 
 
 def test_only_the_core_creates_pieces() -> None:
-    """So a script belongs to a step, to `Hosts.run`, or to those that `collected` lists."""
+    """So a script belongs to a fact, to a step, to `Hosts.run`, or to those that `collected` lists."""
     assert calls("Piece") == {
+        "_released.queries.probe_pieces",
+        "remote.engine.fetching._piece",
         "remote.engine.run.HostRun._pieces",
+        "remote.engine.run._StepRun.probe",
         "remote.hosts.Hosts.run.run_on",
-        "remote.queries.probe_pieces",
         "remote.ssh.relay._run",
         "remote.ssh.session.SshSession._sha256_of",
         "remote.ssh.streams._Stream.start",
-        "services.common.daemon.addresses._resolved_on",
     }
 
 
@@ -150,9 +149,6 @@ def _shape(text: str) -> str:
 @pytest.mark.skipif(not shutil.which("shellcheck"), reason="shellcheck is not installed")
 def test_shellcheck_finds_no_errors(scripts: Mapping[str, str], tmp_path: Path) -> None:
     files = {}
-    # Many scripts contain this long text, and the time of shellcheck grows faster than the length.
-    scripts = {name: text.replace(launch._PROBE, "\n") for name, text in scripts.items()}
-    scripts["the launch of a daemon"] = launch.LaunchQuery("x").probe
     for name, text in {_shape(text): (name, text) for name, text in scripts.items()}.values():
         files[str(tmp_path / f"{len(files)}.sh")] = name
         Path(list(files)[-1]).write_text(text)
