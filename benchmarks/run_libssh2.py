@@ -1,6 +1,6 @@
 """Run the core's scripts with a C SSH client, as a lower limit: `python -m benchmarks.run_libssh2 FLEET`.
 
-It plans nothing: it sends the probe of each host, and the prepared changes if a desired line is missing from the
+It plans nothing: it sends the probe of each host, and the prepared changes if a desired text is missing from the
 output. It checks host keys against known_hosts, like the core. Prints the number of changed hosts.
 """
 
@@ -11,6 +11,7 @@ import json
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from itertools import dropwhile, islice, takewhile
 from typing import Any
 
 from ssh2.session import Session
@@ -39,6 +40,13 @@ def main() -> None:
         print(sum(pool.map(converge, fleet.hosts.values())))
 
 
+def files_in(lines: list[str]) -> str:
+    """Return the names and contents of the files, which the first fact prints in Base64."""
+    following = dropwhile(lambda line: not line.endswith("begin fact-0"), lines)
+    encoded = takewhile(lambda line: " " not in line, islice(following, 1, None))
+    return base64.b64decode("".join(encoded)).decode()
+
+
 def converge_host(connection: socket.socket, fleet: Fleet, key: bytes, scripts: dict[str, Any]) -> bool:
     """Bring the connected host to the desired state; return whether it was changed."""
     session = Session()
@@ -46,7 +54,9 @@ def converge_host(connection: socket.socket, fleet: Fleet, key: bytes, scripts: 
     if session.hostkey()[0] != key:
         raise SystemExit(f"{connection.getpeername()} presents an unknown host key")
     session.userauth_publickey_fromfile(fleet.user, str(fleet.key))
-    changed = not set(scripts["desired"]) <= set(execute(session, scripts["probe"]))
+    lines = execute(session, scripts["probe"])
+    shown = "\n".join([*lines, files_in(lines)])
+    changed = not all(text in shown for text in scripts["desired"])
     if changed:
         execute(session, scripts["change"])
     session.disconnect()

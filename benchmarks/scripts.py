@@ -3,31 +3,45 @@
 from __future__ import annotations
 
 import json
+from typing import Any
 
 from benchmarks.fleet import VERSION, BenchmarkError, Fleet
 from benchmarks.workload import steps_of
-from runbook.hashing import sha256
-from runbook.remote.engine.step import Step
-from runbook.remote.queries import probe_pieces
+from runbook.facts import Found, HostFacts, Missing
+from runbook.facts.fact import Fact, FactAnswer
+from runbook.facts.host import batches_of
+from runbook.facts.units import Unit, UnitState
+from runbook.facts.yum import Offer, OfferedPackage
+from runbook.remote.engine.fetching import script_of
+from runbook.remote.engine.step import ProbedState, Step
 from runbook.remote.ssh.shell import Piece, compose, quote
-from runbook.steps import File, Package, Service
+from runbook.steps import File, Package
 
 MARKER = "runbook-benchmark"
 
-_BARE = {
-    File: "kind=absent\n",
-    Package: "installed=\n",
-    Service: "LoadState=loaded\nActiveState=inactive\nSubState=dead\nUnitFileState=disabled\n",
-}
-"""Output of the probes on a bare host."""
+
+class _BareHost(HostFacts):
+    """A host without the files and the package. Its unit is as the package installs it."""
+
+    def load(self, facts: object) -> None:
+        return None
+
+    def __getitem__(self, fact: Fact[Any]) -> FactAnswer[Any]:
+        match fact:
+            case Unit():
+                return Found(UnitState("loaded", "inactive", sub="dead", enablement="disabled"))
+            case OfferedPackage():
+                return Found(Offer(""))
+        return Missing()
 
 
 def write(fleet: Fleet) -> None:
-    """Write scripts.json: for each address `probe`, `change`, and the `desired` lines in the output of the probe."""
+    """Write scripts.json: for each address `probe`, `change`, and the `desired` texts in the output of the probe."""
     scripts = {}
     for address in fleet.hosts.values():
         steps = steps_of(fleet)(address)
-        probes = probe_pieces({f"probe-{index}": (step.probe(), step.queries) for index, step in enumerate(steps)})
+        batches = batches_of(fact for step in steps for fact in step.needed_facts)
+        probes = [Piece(f"fact-{index}", script_of(batch), short=True) for index, batch in enumerate(batches)]
         changes = [Piece(f"change-{index}", _change(step), must_succeed=True) for index, step in enumerate(steps)]
         scripts[address] = {
             "probe": compose(probes, MARKER),
@@ -38,7 +52,7 @@ def write(fleet: Fleet) -> None:
 
 
 def _change(step: Step) -> str:
-    change = step.plan(_BARE[type(step)])
+    change = step.plan(ProbedState("", _BareHost(lambda batches: {})))
     if change is None:
         raise BenchmarkError(f"{step.label}: no change planned for a bare host")
     return step.script(change)
@@ -47,8 +61,8 @@ def _change(step: Step) -> str:
 def _desired(step: Step) -> str:
     match step:
         case File(content=bytes(content)):
-            return f"sha256={sha256(content)}"
+            return f"{step.path}\0{content.decode()}\0"
         case Package():
-            return f"installed={VERSION}"
+            return f"{step.name} {VERSION} "
         case _:
             return "ActiveState=active"

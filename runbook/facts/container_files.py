@@ -83,12 +83,14 @@ class RegistryFiles(SingleFact[frozenset[str]]):
     program = FILE_SYSTEM
     script = """\
 cd "$1" && find -L . -path . -print -o -name _uploads -prune -o -type f -name data -printf '%p %s\\n' || exit
-grep -Ra --include=link '' . || [ $? = 1 ] || exit
-echo end"""
+grep -Ra --include=link '' .
+echo "end $?\""""
     seconds = 600
 
     def read(self, fetched: Fetched) -> frozenset[str]:
         top, *lines, end = fetched.out.splitlines()
-        if (top, end) != (".", "end") or not all(line.startswith("./") for line in lines):
+        has_links = any("/link:" in line for line in lines)  # grep's status is 1 if it finds none
+        is_whole = (top, end) == (".", "end 0" if has_links else "end 1") and not fetched.err
+        if not is_whole or not all(line.startswith("./") for line in lines):
             raise ValueError("the output is incomplete")
         return frozenset(lines)

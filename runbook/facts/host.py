@@ -44,7 +44,7 @@ class FactBatch:
         try:
             proven = self.kind.parse(self.facts, fetched)
         except (ValueError, LookupError):  # the error's text may quote a secret
-            if fetched.out.strip() and not fetched.status:
+            if fetched.out.strip() and not (fetched.status or fetched.err):
                 return dict.fromkeys(self.facts, Unknown(f"the answer of {self.kind.program} is malformed"))
             proven = {}
         unproven = fetched.failure(self.kind.program)

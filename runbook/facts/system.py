@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.facts.fact import Fetched, Missing, SingleFact
+from runbook.facts.fact import Fetched, Missing, SingleFact, Unknown
 from runbook.facts.files import FileText, text_of
 from runbook.facts.host import HostFacts
 
@@ -126,7 +126,11 @@ class ProgramPath(SingleFact[str]):
 
     def read(self, fetched: Fetched) -> str | Missing:
         (path,) = fetched.out.splitlines()
-        return Missing() if path == "none" else path
+        if path == "none":
+            return Missing()
+        if not path.endswith(self.name):
+            raise ValueError("it is not the path of the program")
+        return path
 
 
 @dataclass(frozen=True)
@@ -170,11 +174,11 @@ class Usage(SingleFact[str]):
     script = 'command -v "$1" >/dev/null || { echo none; exit; }\nexec "$1" --help 2>&1'
     statuses = (0, 1)
 
-    def read(self, fetched: Fetched) -> str | Missing:
+    def read(self, fetched: Fetched) -> str | Missing | Unknown:
         if fetched.out.strip() == "none":
             return Missing()
         if "--" not in fetched.out:
-            raise ValueError("no flag is listed")
+            return Fetched(fetched.status, err=fetched.out).failure(self.name)
         return fetched.out
 
 

@@ -17,7 +17,7 @@ from runbook.steps import File, Package, Service
 
 from . import commands, facts, shell
 from .commands import Run
-from .model import MASTER, SLAVE, ZOOKEEPER
+from .model import MASTER, SLAVE, ZOOKEEPER, Cluster, Host
 from .moves import Command, Edit, Incident, Setup
 from .parameters import Parameters
 from .simulation import Simulation, _file, simulated

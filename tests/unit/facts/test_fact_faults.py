@@ -138,10 +138,11 @@ PROGRAMS = {
 }
 ANSWERS = {
     (ContainerLog, "docker"): ("is silent", "babbles"),  # a log may contain anything
+    (EditedPaths, "docker"): ("is silent", "babbles"),  # only lines about its paths count
     (Journal, "journalctl"): ("is silent", "babbles"),
     (JournalMatches, "journalctl"): ("is silent", "babbles"),
     (LoadableModule, "modprobe"): ("fails", "is silent", "babbles"),  # its status is its whole answer
-    (WrongLabel, "restorecon"): ("is silent",),  # it names only wrong labels
+    (WrongLabel, "restorecon"): ("is silent", "babbles"),  # it names only wrong labels
 }
 """The faults that a working program shows too, as an answer."""
 FAULTS = {
@@ -155,7 +156,9 @@ SECRET = "Tr0ub4dor"
 
 def test_every_fact_has_a_case_and_a_script_that_only_fetches() -> None:
     assert kinds(Fact) == set(map(type, PROGRAMS))
-    assert [kind for kind in kinds(Fact) if re.search(r"\b(awk|sed|tr|cut|eval|source)\b|(^|\s)\. ", kind.script)] == []
+    assert [
+        kind for kind in kinds(Fact) if re.search(r"\b(awk|sed|tr|cut|eval|source)\b|(^|[;&|\n]\s*)\. ", kind.script)
+    ] == []
 
 
 CASES = [
@@ -181,9 +184,10 @@ def test_a_fault_makes_only_its_own_fact_unknown(
     write_program(tmp_path, program, FAULTS[fault])
     host = LocalHost("dash", tmp_path, environment={"PATH": f"{tmp_path}:{os.defpath}"}).facts()
     other = ReaderId() if program == "rpm" else InstalledPackage("other")
-    host.load([fact, other])
-    assert isinstance(host[other], Found) or program == "sh"  # it runs every script
-    cause = {"fails": "out of luck", "hangs": "did not answer within 0.2 s"}.get(fault, "no answer|malformed")
+    if program != "sh":  # it runs every script
+        host.load([fact, other])
+        assert isinstance(host[other], Found)
+    cause = {"fails": "out of luck", "hangs": "did not answer within 0.2 s"}.get(fault, "could not ask")
     with pytest.raises(FactUnknown, match=f"{cause}|grep: /proc/"):  # a process may end while grep reads
         host.value(fact)
 

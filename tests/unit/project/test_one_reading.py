@@ -42,4 +42,9 @@ def test_no_further_module_reads_a_host_by_itself() -> None:
 
 
 def test_only_commands_have_a_probe() -> None:
-    assert {kind.__name__ for kind in kinds() if "probe" in vars(kind)} == {"Command", "JudgedStep"}
+    """The collector's probe is its own dry run, and a judged step passes on the probe of a user's."""
+    assert {kind.__name__ for kind in kinds() if "probe" in vars(kind)} == {
+        "Command",
+        "JudgedStep",
+        "RunGarbageCollector",
+    }

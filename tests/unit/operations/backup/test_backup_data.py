@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from shlex import quote
 import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
+from shlex import quote
 from types import SimpleNamespace
 from typing import Any
 
@@ -113,7 +113,9 @@ def test_restore_is_refused_while_a_container_has_the_directory(
     part: DataPart, backup: Backup, directory: Path, server: SshServer, mount: str
 ) -> None:
     inspected = json.dumps([{"Id": "1", "Mounts": [{"Source": f"{directory}/{mount}", "RW": True}]}])
-    server.program("docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo {quote(inspected)}; fi")
+    server.program(
+        "docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo {quote(inspected)}; fi"
+    )
     with pytest.raises(CheckFailed, match="a running container has"):
         restored(part, backup)
 
