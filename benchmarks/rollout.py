@@ -32,7 +32,9 @@ from benchmarks.report import Sheet
 from benchmarks.tools import all_tools
 from benchmarks.tracing import HostWork, traced
 from rehearsal.directory import site_file
+from runbook.facts.host import batches_of
 from runbook.records import journal
+from runbook.remote.engine.fetching import script_of
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.rollout.notebooks import notebooks_in
@@ -78,7 +80,7 @@ def steps_of_notebooks() -> list[dict[str, Step]]:
 
 
 def module_of(step: Step) -> tuple[str, dict[str, Any]]:
-    """Return the module of Ansible that checks a step, and its arguments. If none does, `command` runs the probe."""
+    """Return the module of Ansible that checks a step, and its arguments. Else `command` fetches its first facts."""
     if type(step) is File and isinstance(step.content, str) and not step.secret:
         attributes = {"mode": step.mode, "owner": step.owner, "group": step.group}
         return "copy", {"dest": step.path, "content": _literal(step.content), **attributes}
@@ -90,7 +92,8 @@ def module_of(step: Step) -> tuple[str, dict[str, Any]]:
     if type(step) is Service and not step.restart_if_newer:
         state = "started" if step.running else "stopped"
         return "systemd_service", {"name": step.name, "state": state, "enabled": step.enabled}
-    return "command", {"cmd": "/bin/sh -s", "stdin": _literal(step.probe())}
+    scripts = "".join(f"({script_of(batch)})\n" for batch in batches_of(step.needed_facts))
+    return "command", {"cmd": "/bin/sh -s", "stdin": _literal(scripts + step.probe())}
 
 
 def _literal(text: str) -> dict[str, str]:

@@ -267,6 +267,8 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     ),
     CommandService: tuple(Change("", actions=actions) for actions in (("start",), ("stop",), ("stop", "start"))),
     Command: (Change("run"),),
+    type(retired_container("registry")): (Change("stop"),),
+    zookeeper_boot._StartAtBoot: (Change("run"),),
     Image: (Change("", actions=("load",)), Change("once Docker answers")),
     Container: (
         Change("once Docker answers"),
@@ -408,7 +410,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "services.marathon.temporary.can_run_clock": ask(lambda hosts: temporary.can_run_clock(hosts, "x:1")),
         "services.mysql.chapter.MySql._in_container": lambda: mysql_client.exec_script(ID, 3306, account, ("x",)),
         "services.mysql.durability.DurabilityTest.perform": lambda: f"docker kill {ID}",
-        "services.registry.chapter.RegistryChapter._up": ask_in(registry_chapter.RegistryChapter, "_up"),
+        "services.registry.chapter.RegistryChapter._up": lambda: registry_chapter.RegistryChapter(site)._version_probe,
         "services.registry.checks.reached": ask(registry_checks.reached),
         "services.registry.checks.on_disk": located(ask(lambda hosts: registry_checks.on_disk(hosts, manifest, "1"))),
         "services.registry.checks._push_and_pull": lambda: registry_checks.round_trip_script(

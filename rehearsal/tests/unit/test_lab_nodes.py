@@ -50,8 +50,7 @@ def test_a_lab_has_one_to_twenty_nodes(count: int) -> None:
     ids=["Debian", "219"],
 )
 def test_the_boot_is_awaited_with_any_systemd(answers: list[tuple[bytes | None, bytes | None]]) -> None:
-    container = Mock()
-    container.exec_run.side_effect = [Mock(output=output, exit_code=1) for output in answers]
+    container = Mock(exec_run=Mock(side_effect=[Mock(output=output, exit_code=1) for output in answers]))
 
     await_units(container, Node("node1", "192.0.2.11", "container"))
 

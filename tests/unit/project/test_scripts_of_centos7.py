@@ -88,7 +88,6 @@ NOT_SENT = {
     "if the program needs an address": "a hint for an exported command",
     "`replace` it by $(": "a hint for an exported command",
     "next: cd ": "a hint for the operator's own shell",
-    "confirm that with `rpm -qf": "a hint for the operator's own shell",
 }
 """The beginnings of strings that look like sh but are not sent in scripts."""
 

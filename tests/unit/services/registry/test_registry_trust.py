@@ -444,7 +444,8 @@ def test_a_daemon_that_reports_the_registry_is_not_restarted() -> None:
 
 
 def test_an_old_client_needs_a_restart_after_a_change() -> None:
-    # A client of 1.11 shows no registries (moby/moby, v1.11.1, api/client/info.go). A client may be older than its daemon
+    # A client of 1.11 shows no registries (moby/moby, v1.11.1, api/client/info.go).
+    # A client may be older than its daemon.
     change = docker(reported=None, version="20.10.24").plan(service(77, None), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.actions) == ("restart", ("restart",))
