@@ -241,8 +241,12 @@ def problems_of_command(words: Sequence[str], functions: set[str]) -> Iterator[s
     if name in WRAPPERS:
         yield from problems_of_command(operands[WRAPPERS[name] :], functions)
     elif "operands" in entry:
+        if "-exec" in operands:  # the words up to `{}` are a command of their own
+            start, end = operands.index("-exec") + 1, operands.index("{}")
+            yield from problems_of_command(operands[start:end], functions)
+            del operands[start:end]
         for word in operands:
-            if word.startswith("-") and word not in entry["operands"].split():
+            if re.match("-[^0-9]", word) and word not in entry["operands"].split():
                 yield f"{name} {word}: not in CentOS 7 ({entry['source']})"
 
 

@@ -433,6 +433,7 @@ def collecting(site: Site) -> str:
     sources = collect_sources.sources(site, host)
     settings = collect_sources.variables(site, host, 0, 1)
     commands = "".join(f"(\n{source.text}\n)\n" for source in sources)
+    commands = commands.replace("limited ", "timeout 1 ")  # a function of each document
     return commands + gathering.script(sources, settings, 20, 1000)
 
 

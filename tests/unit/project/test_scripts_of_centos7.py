@@ -71,6 +71,8 @@ def test_only_the_core_creates_pieces() -> None:
 NOT_SENT = {
     "\\$(\\w+)": "a regular expression",
     "\\$(?=": "a regular expression",
+    "\\$(?:": "a regular expression",
+    "d=\0\nwhile [ ! -d": "the released `Machine.probe`, which only programs of users send",
     "if command -v curl >/dev/null; then curl -fsS": "an exported health check, which runs in the app's container",
     'set -eu\ncd "$1"': "fills an exported volume, in a container",
     "check() {": "checks an exported volume, in a container",
