@@ -241,8 +241,9 @@ def problems_of_command(words: Sequence[str], functions: set[str]) -> Iterator[s
     if name in WRAPPERS:
         yield from problems_of_command(operands[WRAPPERS[name] :], functions)
     elif "operands" in entry:
-        if "-exec" in operands:  # the words up to `{}` are a command of their own
-            start, end = operands.index("-exec") + 1, operands.index("{}")
+        if "-exec" in operands:  # the words up to `+` or `;` are a command of their own
+            start = operands.index("-exec") + 1
+            end = next((at for at in range(start, len(operands)) if operands[at] in ("+", ";")), len(operands))
             yield from problems_of_command(operands[start:end], functions)
             del operands[start:end]
         for word in operands:

@@ -1,0 +1,141 @@
+"""An unknown fact causes no change and no good verdict, and the secrets in facts reach no record or output.
+
+`tests/unit/facts/test_fact_faults.py` shows that a command which fails, hangs or prints nothing makes its fact unknown.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from chapters import NOTEBOOKS, Journal, Operate, at_once, recording
+
+from rehearsal.cluster import Lab
+from runbook.errors import RunbookError
+from runbook.facts import HostFacts, Unknown
+from runbook.facts.fact import AnyFact
+from runbook.remote import checks
+from runbook.remote.engine.run import _StepRun
+from runbook.site import Site
+
+pytestmark = pytest.mark.operations
+
+SECRET = "Tr0ub4dor-in-a-fact"
+
+
+class Fault:
+    """Makes the facts of one class unknown, and notes each step and check that has read one and found nothing wrong."""
+
+    def __init__(self, patch: pytest.MonkeyPatch, kind: type | None) -> None:
+        self.asked: set[type] = set()
+        self.unconcerned: set[str] = set()
+        self._kind, self._reads, self._counting = kind, 0, threading.Lock()
+        self._of_thread = threading.local()
+        answer, plan, outcome_of = HostFacts.__getitem__, _StepRun.plan, checks._outcome_of
+
+        def answering(host: HostFacts, fact: AnyFact) -> Any:
+            self.asked.add(type(fact))
+            if type(fact) is not self._kind:
+                return answer(host, fact)
+            self._of_thread.has_read = True
+            with self._counting:
+                self._reads += 1
+            return Unknown("out of luck")
+
+        def planning(run: _StepRun, *arguments: Any) -> Any:
+            self._of_thread.has_read = False
+            change = plan(run, *arguments)
+            if change is None and self._of_thread.has_read:
+                self.unconcerned.add(run.step.label)
+            return change
+
+        def judging(probe: Callable[[], checks.CheckOutcome]) -> checks.CheckOutcome:
+            before = self._reads
+            outcome = outcome_of(probe)
+            if outcome.holds and outcome.allowed and self._reads > before:
+                self.unconcerned.add(outcome.text)
+            return outcome
+
+        patch.setattr(HostFacts, "__getitem__", answering)
+        patch.setattr(_StepRun, "plan", planning)
+        patch.setattr(checks, "_outcome_of", judging)
+
+
+def planned(operate: Operate, chapter: int, kind: type | None, directory: Path) -> tuple[Fault, set[tuple[str, str]]]:
+    """Plan a chapter without the facts of one class. Return the fault, and the steps that would change."""
+    with pytest.MonkeyPatch.context() as patch, at_once():
+        fault = Fault(patch, kind)
+        try:
+            journal = operate(chapter, mode="plan", yes=False)
+        except RunbookError:
+            journal = Journal.newest(max(directory.iterdir(), key=lambda path: path.stat().st_mtime_ns))
+    assert not [event for event in journal.having("section_finished") if "Traceback" in str(event.get("error"))]
+    return fault, set(journal.steps("would change"))
+
+
+@pytest.mark.parametrize("chapter", NOTEBOOKS)
+def test_an_unknown_fact_is_no_change_and_no_good_verdict(
+    operate: Operate, chapter: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def raise_unexpected(section: object, error: Exception) -> None:
+        if not isinstance(error, RunbookError):
+            raise error
+
+    monkeypatch.setattr("runbook.chapter._show", raise_unexpected)
+    healthy, changes = planned(operate, chapter, None, tmp_path)
+    assert len(healthy.asked) > 3
+    wrong = {}
+    for kind in sorted(healthy.asked, key=lambda kind: kind.__name__):
+        fault, faulty_changes = planned(operate, chapter, kind, tmp_path)
+        if found := fault.unconcerned | (faulty_changes - changes):
+            wrong[kind.__name__] = found
+    assert wrong == {}
+
+
+PLANT = f"""\
+printf '%s\\n' {SECRET} > /etc/mesos-master/.password
+printf '%s\\n' ADMIN_PASSWORD={SECRET} >> /etc/default/mesos-master
+mkdir -p /etc/systemd/system/docker.service.d
+printf '[Service]\\nEnvironment=API_TOKEN=%s\\n' {SECRET} > /etc/systemd/system/docker.service.d/planted.conf
+systemctl daemon-reload
+systemd-run --unit planted --setenv PLAIN={SECRET} sh -c 'sleep 3000; :' sh --password={SECRET}
+docker run -d --name planted -e PLAIN={SECRET} {{image}} sh -c 'sleep 3000; :' sh --password={SECRET}
+"""
+REMOVE = """\
+rm -f /etc/mesos-master/.password /etc/systemd/system/docker.service.d/planted.conf
+sed -i /^ADMIN_PASSWORD=/d /etc/default/mesos-master; touch -r /run/planted /etc/default/mesos-master
+systemctl stop planted; systemctl daemon-reload; docker rm -f planted
+"""
+
+
+def test_planted_secrets_reach_no_record_and_no_output(
+    operate: Operate, lab: Lab, ask: Callable[..., str], site: Site, tmp_path: Path
+) -> None:
+    node, file = lab.nodes[0], str(site.file)
+    commands = (
+        ["rollout", file, "--mode", "plan"],
+        ["operate", "cluster_check", file],
+        ["operate", "collect", file],
+        ["status", file],
+    )
+    ask(node, f"touch -r /etc/default/mesos-master /run/planted\n{PLANT.format(image=site.image('userland').tag)}")
+    try:
+        with recording(tmp_path):
+            runs = [
+                subprocess.run(
+                    [Path(sys.executable).with_name("runbook"), *words], capture_output=True, text=True, check=False
+                )
+                for words in commands
+            ]
+    finally:
+        ask(node, REMOVE)
+    assert "ADMIN_PASSWORD" in runs[0].stdout
+    assert [run.args for run in runs if run.returncode == 2 or SECRET in run.stdout + run.stderr] == []
+    files = [path for path in tmp_path.rglob("*") if path.is_file()]
+    assert len([path for path in files if path.name == "journal.jsonl"]) == 3
+    assert [path for path in files if SECRET.encode() in path.read_bytes()] == []
