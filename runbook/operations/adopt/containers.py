@@ -95,12 +95,20 @@ def findings(host: str, survey: ContainerSurvey) -> Iterator[Finding]:
 def _registries(host: HostFacts, containers: Sequence[Inspected]) -> list[tuple[Inspected, RegistrySettings]]:
     """Return the containers that have the image or the configuration of a registry, pull-through caches last."""
     registries = []
-    host.load(map(config_file, containers))
-    for container in containers:
+    candidates = list(filter(_mentions_registry, containers))
+    host.load(map(config_file, candidates))
+    for container in candidates:
         settings = RegistrySettings.of(host, container)
         if _last_name(container) == "registry" or ("version" in settings.configured and settings.kind("storage")):
             registries.append((container, settings))
     return sorted(registries, key=lambda pair: bool(pair[1].value("proxy", "remoteurl")))
+
+
+def _mentions_registry(container: Inspected) -> bool:
+    """Return whether a container may be a registry. No other is read: that would run a program in it."""
+    config = container["Config"]
+    text = str([config["Image"], container.get("Path"), container.get("Args"), config.get("Env")])
+    return "registry" in text or "REGISTRY_" in text
 
 
 def _ports(parameters: Parameters) -> dict[int, int]:

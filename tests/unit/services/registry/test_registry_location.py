@@ -16,7 +16,7 @@ from registry_site import site
 
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.facts import Unknown
-from runbook.facts.container_files import RegistryFiles
+from runbook.facts.container_files import ContainerFile, RegistryFiles
 from runbook.facts.files import PathStatus
 from runbook.operations.adopt import containers
 from runbook.remote.engine.step import ProbedState
@@ -92,6 +92,13 @@ def test_adopt_reads_the_directory(binds: str, environment: str, config: str, di
     if directory is not None:
         adopted = replace(STEP, volumes={directory: STORAGE}, allowed=tuple(parameters.get("allowed_settings", ())))
         assert adopted.plan(output) is None
+
+
+def test_adopt_runs_nothing_in_a_container_of_another_program() -> None:
+    other = container(USUAL) | {"Name": "/wiki", "Config": {"Image": "wiki:1", "Env": []}}
+    host = model(other).unit("docker", 7).run(7, "/usr/bin/dockerd")
+    host.given[ContainerFile] = lambda fact: pytest.fail(f"{fact} was asked")
+    assert containers.ContainerSurvey.read(host.facts()) == containers.ContainerSurvey()
 
 
 @pytest.mark.parametrize("answer", [Unknown("no route", HostUnreachable("no route")), Unknown("hangs")], ids=str)
