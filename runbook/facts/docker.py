@@ -174,6 +174,9 @@ def inspected_objects(
     asked: Sequence[Asked], fetched: Fetched, details: Callable[[Mapping[str, Any]], T]
 ) -> dict[Asked, FactAnswer[T]]:
     """Return the objects that `docker inspect` printed, and those that it calls missing."""
+    # Later clients pass on the daemon's message, which has the name in another spelling: `centos:latest` for `centos`.
+    if len(asked) == 1 and re.search(r"(?m)No such image: \S+$", fetched.err):
+        return {asked[0]: Missing()}
     missing = re.findall(r"No such [\w ,]+: (\S+)", fetched.err)
     answers: dict[Asked, FactAnswer[T]] = {fact: Missing() for fact in asked if fact.arguments[0] in missing}
     others = [fact for fact in asked if fact not in answers]

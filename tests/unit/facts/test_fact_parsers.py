@@ -13,6 +13,7 @@ from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
+from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import ListeningSockets
 
 
@@ -55,6 +56,11 @@ def test_a_container_that_ended_meanwhile_hides_no_other() -> None:
         None,
         last["State"]["Pid"],
     ]
+
+
+def test_a_missing_image_may_be_named_in_another_spelling() -> None:
+    fetched = Fetched(1, "[]\n", "Error response from daemon: No such image: centos:latest\n")
+    assert printing({InspectedImage: fetched}).value(InspectedImage("centos")) is None
 
 
 def test_docker_info_has_proxies_and_warnings_of_either_stream() -> None:
