@@ -126,7 +126,10 @@ def ended_containers(hosts: Hosts) -> tuple[Finding, ...]:
     """
     host, data = data_host(hosts.site), DataHost.ask(hosts)
     if data.problem is not None:
-        return (Finding(host.name, "the data's host does not answer", data.problem.message, data.problem.hint or ""),)
+        cause = "the data's host does not answer"
+        if isinstance(data.problem, StepFailed):
+            cause = "MySQL's containers or data cannot be read"
+        return (Finding(host.name, cause, data.problem.message, data.problem.hint or ""),)
     try:
         since = configured_at(hosts.site) - SKEW
     except ServiceError:

@@ -6,8 +6,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 
 from runbook.errors import NotFound, RunbookError
-from runbook.facts import Found, HostFacts
+from runbook.facts import HostFacts, Unknown
 from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
+from runbook.facts.docker import docker_daemon
 from runbook.facts.files import Listing
 from runbook.facts.images import InspectedImage
 from runbook.facts.processes import TASK_ID, variables
@@ -56,7 +57,7 @@ class MySqlContainer:
             out_of_memory=state["OOMKilled"],
             started=state["StartedAt"],
             finished=state["FinishedAt"],
-            ports=tuple(int(port) for port in published if port),
+            ports=tuple(int(port) for port in published if port.isdecimal()),  # Docker also accepts a range
             volumes=details.writable_paths,
             task=details.environment.get(TASK_ID, ""),
             app=details.environment.get("MARATHON_APP_ID", ""),
@@ -106,7 +107,7 @@ class DataHost:
 
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> DataHost:
-        """Read the host, also if it has no Docker that answers. Raises FactUnknown and the errors of the connection."""
+        """Read the host, also if no Docker runs on it. Raises FactUnknown and the errors of the connection."""
         volume, tag = site.mysql.volume, site.image(site.mysql.image).tag
         host.load([AllContainers(), *data_version.facts_of(volume)])
         entries = host.value(Listing(volume))
@@ -120,10 +121,12 @@ class DataHost:
         data = cls(directory=state, database=site.mysql.database in directories)
         data = replace(data, written_by=data_version.of_data(host, volume))
 
-        listed = host[AllContainers()]
-        if not isinstance(listed, Found):
+        if isinstance(host[AllContainers()], Unknown) and docker_daemon(host) is None:
             return data
-        inspected = [InspectedContainer(container.id) for container in listed.value]
+        listed = host.value(AllContainers())  # a daemon that runs but does not answer may have containers
+        if listed is None:
+            return data
+        inspected = [InspectedContainer(container.id) for container in listed]
         host.load([*inspected, InspectedImage(tag)])
         image = host.value(InspectedImage(tag))
         environment = variables(image.config.get("Env") or ()) if image else {}

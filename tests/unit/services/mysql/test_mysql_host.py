@@ -117,3 +117,14 @@ def test_directory_is_read_on_a_host_without_docker(docker: Unknown | None) -> N
     assert DataHost.read(site(), host.facts()) == DataHost(directory="absent")
     assert DataHost.read(site(), host.mkdir("/opt/mysql").facts()).directory == "empty"
     assert DataHost.read(site(), host.write("/opt/mysql/x", "").facts()).directory == "foreign"
+
+
+def test_a_hung_docker_is_not_one_without_containers(monkeypatch: pytest.MonkeyPatch) -> None:
+    host = ModelHost(given={AllContainers: Unknown("it hangs")}).unit("docker", 7).run(7, "/usr/bin/dockerd")
+    on_models(monkeypatch, lambda name: host)
+    assert "could not ask Docker: it hangs" in str(DataHost.ask(Hosts.of(site())).problem)
+
+
+def test_a_container_with_a_range_of_host_ports_is_read() -> None:
+    ranged = BY_HAND | {"HostConfig": {"PortBindings": {"80/tcp": [{"HostPort": "8000-8010"}]}}}
+    assert [container.name for container in read(ranged).containers] == ["by-hand"]
