@@ -34,6 +34,8 @@ def check(site: Site) -> SiteResult:
     for severity in (Severity.PROBLEM, Severity.WARNING):
         for name, findings in result.checks.items():
             found += [(f"{name}: {severity}", f"{name}: {item}") for item in findings if item.severity is severity]
+    for name, findings in result.checks.items():
+        found += [(f"{name}: unknown", f"{name}: {item}") for item in findings if item in result.unevaluated]
     found += [(f"{problem.field}: no effect", str(problem)) for problem in result.unused]
     outcome = Severity.WARNING if found else Severity.OK
     if not result.ok:

@@ -55,6 +55,11 @@ class Preflight:
         return tuple(finding for finding in findings if finding.severity is severity)
 
     @property
+    def unevaluated(self) -> tuple[Finding, ...]:
+        """The checks whose facts are unknown, without those that only follow from another finding."""
+        return tuple(finding for finding in self.having(Severity.UNKNOWN) if finding.cause)
+
+    @property
     def frame(self) -> pd.DataFrame:
         """One row per host and one column per check. Each cell has the symbol of the severity and a short cause."""
         cells = {
@@ -93,7 +98,10 @@ class Preflight:
         problems = len(self.problems) + len(self.having(Severity.PROBLEM))
         warnings = len(self.unused) + len(self.having(Severity.WARNING))
         counts = plural(len(self.frame), "host"), plural(problems, "problem"), plural(warnings, "warning")
-        return f"{self.site}: {', '.join(counts)}"
+        heading = f"{self.site}: {', '.join(counts)}"
+        if self.unevaluated:
+            heading += f", {plural(len(self.unevaluated), 'check')} not evaluated"
+        return heading
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         for table in self.tables:

@@ -205,7 +205,7 @@ def test_a_stored_run_opens_and_resumes(operator, tmp_path, monkeypatch, fixture
 
 def test_check_prints_one_line_for_a_site_and_the_way_to_all_its_findings(operator, monkeypatch):
     findings = [Finding(host, "a disk is full", "99 %", "free space") for host in ("node1", "node2")]
-    report = SimpleNamespace(ok=False, problems=[], unused=[], checks={"disks": findings})
+    report = SimpleNamespace(ok=False, problems=[], unused=[], unevaluated=[], checks={"disks": findings})
     monkeypatch.setattr(health.preflight, "run", lambda site: report)
     operator.answers = {"k": SiteAnswer(result=health.check(None))}
     operator.run("check sites", 1)

@@ -31,6 +31,7 @@ from runbook.facts.system import Capacity, HostCapacity, LoadableModule, Program
 from runbook.facts.units import FailedUnits, SystemState
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.findings import Finding, Severity
+from runbook.fleet import health
 from runbook.remote.hosts import Output
 from runbook.services.overview import preflight
 from runbook.services.overview.checks import evaluate
@@ -124,6 +125,13 @@ def test_a_hung_docker_leaves_only_the_ports_unknown() -> None:
     checks = evaluate(SITE, [report(SITE, silenced(ready()))])
     assert [name for name, (result,) in checks.items() if result.severity is not OK] == ["ports"]
     assert HUNG.cause in checks["ports"][0].evidence
+
+
+def test_a_check_that_was_not_evaluated_is_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    result = Preflight("test", (), evaluate(SITE, [report(SITE, silenced(ready()))]))
+    assert result.heading.endswith("0 warnings, 1 check not evaluated")
+    monkeypatch.setattr(preflight, "run", lambda site: result)
+    assert health.check(SITE).causes == ("ports: unknown",)
 
 
 @pytest.mark.parametrize(
