@@ -18,7 +18,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
-from runbook.facts.files import text_of
+from runbook.facts.files import FileText, text_of
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.engine.choices import Choices
@@ -35,7 +35,7 @@ from runbook.remote.ssh import routes
 from runbook.remote.ssh.connection import OPENING, Gateway
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import Piece, question
+from runbook.remote.ssh.shell import Piece, question, quote
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.wording import first, plural
@@ -234,8 +234,15 @@ class Hosts:
         return {host: output.stdout for host, output in outputs.items()}
 
     def read(self, path: str) -> dict[str, str]:
-        """Return the content of a small text file by host name, empty where it is missing (see `examine_checked`)."""
-        return self.examine_checked(lambda host: text_of(host, path) or "")
+        """Return the content of a text file by host name, empty where it is missing (see `examine_checked`)."""
+
+        def content(host: HostFacts) -> str:
+            file = host.value(FileText(path))
+            if file is not None and file.kind == "file" and file.content is None:  # too large for a fact, or growing
+                return self.only(host.name).run_checked(f"cat -- {quote(path)}")[host.name]
+            return text_of(host, path) or ""
+
+        return self.examine_checked(content)
 
     def apply(self, steps: Steps, name: str = "", deadline: float = DEADLINE) -> ApplyResult:
         """Bring all hosts to the desired state concurrently, and return the results.

@@ -18,6 +18,7 @@ from sshserver import Faults, SshServer
 from runbook import events, secrets
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, AuthenticationRefused, CheckFailed, GateRefused, RecordError
+from runbook.facts.paths import LARGEST
 from runbook.hashing import sha256
 from runbook.records.choices import choices_of
 from runbook.records.history import History
@@ -139,6 +140,14 @@ def test_outputs_are_returned_by_host_in_order(fleet: Fleet) -> None:
     assert (outputs["node1"].stderr, outputs["node1"].status, outputs["node1"].ok) == ("no\n", 3, False)
     assert isinstance(outputs["node2"].error, AuthenticationRefused)
     assert not outputs["node2"].ok
+
+
+@pytest.mark.parametrize("size", [0, LARGEST, LARGEST + 1, 8 * LARGEST])
+def test_a_file_of_any_size_is_read(fleet: Fleet, size: int) -> None:
+    text, path = ("0123456\n" * size)[:size], fleet["node1"].home / "draining.json"
+    path.write_text(text)
+    with fleet.hosts() as hosts:
+        assert hosts.only("node1").read(str(path)) == {"node1": text}
 
 
 def test_selections_share_connections_until_they_are_closed(fleet: Fleet) -> None:
