@@ -65,7 +65,7 @@ class NamedFiles:
             if file is None or file.kind == "link":
                 if not is_program:
                     self.absent.add(path)
-            elif file.kind == "file" and file.size <= _LARGEST and (not is_program or file.data.startswith(b"#!")):
+            elif file.kind == "file" and file.size <= _LARGEST and (not is_program or _is_script(file)):
                 files.append(file)
                 self.files[path] = file
         return files
@@ -102,3 +102,9 @@ class NamedFiles:
                     yield word, False
                 elif runs:
                     yield word, True
+
+
+def _is_script(file: HostFile) -> bool:
+    if file.content is None and not file.mode & 0o111:  # such as the log after `>>`, which grows while it is read
+        return False
+    return file.data.startswith(b"#!")
