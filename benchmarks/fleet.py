@@ -6,6 +6,7 @@ with its own keys, configuration and port in a temporary directory, and listens 
 
 from __future__ import annotations
 
+import base64
 import getpass
 import grp
 import json
@@ -19,6 +20,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
+from itertools import dropwhile, islice, takewhile
 from pathlib import Path
 
 FAKES = Path(__file__).parent / "fakes"
@@ -245,3 +247,10 @@ def _run(*command: str) -> None:
     done = subprocess.run(command, capture_output=True, text=True)
     if done.returncode:
         raise BenchmarkError(f"{command[0]} failed: {done.stderr.strip()}")
+
+
+def readable(lines: list[str]) -> str:
+    """Return the output of a host's facts, with the files that the first one prints in Base64."""
+    following = dropwhile(lambda line: not line.endswith("begin fact-0"), lines)
+    encoded = takewhile(lambda line: " " not in line, islice(following, 1, None))
+    return "\n".join([*lines, base64.b64decode("".join(encoded)).decode()])

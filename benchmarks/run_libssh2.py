@@ -11,12 +11,11 @@ import json
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from itertools import dropwhile, islice, takewhile
 from typing import Any
 
 from ssh2.session import Session
 
-from benchmarks.fleet import Fleet
+from benchmarks.fleet import Fleet, readable
 
 POOL = 64  # as in the core
 
@@ -40,13 +39,6 @@ def main() -> None:
         print(sum(pool.map(converge, fleet.hosts.values())))
 
 
-def files_in(lines: list[str]) -> str:
-    """Return the names and contents of the files, which the first fact prints in Base64."""
-    following = dropwhile(lambda line: not line.endswith("begin fact-0"), lines)
-    encoded = takewhile(lambda line: " " not in line, islice(following, 1, None))
-    return base64.b64decode("".join(encoded)).decode()
-
-
 def converge_host(connection: socket.socket, fleet: Fleet, key: bytes, scripts: dict[str, Any]) -> bool:
     """Bring the connected host to the desired state; return whether it was changed."""
     session = Session()
@@ -54,8 +46,7 @@ def converge_host(connection: socket.socket, fleet: Fleet, key: bytes, scripts: 
     if session.hostkey()[0] != key:
         raise SystemExit(f"{connection.getpeername()} presents an unknown host key")
     session.userauth_publickey_fromfile(fleet.user, str(fleet.key))
-    lines = execute(session, scripts["probe"])
-    shown = "\n".join([*lines, files_in(lines)])
+    shown = readable(execute(session, scripts["probe"]))
     changed = not all(text in shown for text in scripts["desired"])
     if changed:
         execute(session, scripts["change"])

@@ -12,13 +12,13 @@ import pytest
 from runbook.facts import Found, HostFacts, Missing, Unknown
 from runbook.facts.fact import AnyFact, FactAnswer
 from runbook.facts.files import (
+    DirectoryEntries,
     FileDigest,
     FileEnds,
     FileText,
     FileTree,
     HostFile,
     IsShellScript,
-    Listing,
     PathStatus,
     RealPath,
     WrongLabel,
@@ -34,13 +34,13 @@ from runbook.facts.processes import (
     ProcessTable,
     ProcessWords,
 )
-from runbook.facts.system import Clock, HostClock, ReaderId, SystemName, Uname
+from runbook.facts.system import Clock, ClockReading, ReaderId, SystemName, Uname
 from runbook.facts.units import ManagerEnvironment, SystemdVersion, Unit, UnitState
 from runbook.facts.users import DeniedPaths, UserName
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.remote.engine.step import Change, ProbedState, Step
 
-CLOCK = HostClock(now=1_000_000.0, uptime=1_000.0)
+CLOCK = ClockReading(now=1_000_000.0, uptime=1_000.0)
 """The host started at 999,000. Its files are older, unless a test dates them."""
 STARTED = 999_500.0
 """When the processes of `ModelHost.run` started."""
@@ -62,7 +62,7 @@ class ModelHost:
     owners: dict[str, str] = field(default_factory=dict)
     """The package of each path that has one."""
     sockets: list[ListeningSocket] = field(default_factory=list)
-    clock: HostClock = CLOCK
+    clock: ClockReading = CLOCK
     given: dict[object, Any] = field(default_factory=dict)
 
     # describing it
@@ -142,7 +142,7 @@ class ModelHost:
                 return self._file(path)
             case PathStatus(path):
                 return (file := self._file(path)) and replace(file, content=None)
-            case FileTree(path) | Listing(path):
+            case FileTree(path) | DirectoryEntries(path):
                 return self._file(path) and self._below(path, fact.depth)
             case FileDigest(path):
                 return (file := self._file(path)) and hashlib.sha256(file.data).hexdigest()

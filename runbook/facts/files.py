@@ -73,7 +73,7 @@ def text_of(host: HostFacts, path: str) -> str | None:
     return file.text
 
 
-class Listing(_PathFact[tuple[HostFile, ...]]):
+class DirectoryEntries(_PathFact[tuple[HostFile, ...]]):
     """The entries of a directory, sorted, without their contents. Links are followed; a file has no entries."""
 
     depth: ClassVar[int] = 1
@@ -112,13 +112,15 @@ def matching_files(host: HostFacts, pattern: str) -> list[HostFile]:
         if not re.search(r"[*?[]", part):
             paths = [f"{path}/{part}" for path in paths]
             continue
-        entries = [file for listing in host.existing(Listing(path or "/") for path in paths) for file in listing]
+        entries = [
+            file for listing in host.existing(DirectoryEntries(path or "/") for path in paths) for file in listing
+        ]
         visible = [file for file in entries if part.startswith(".") or not file.name.startswith(".")]
         paths = [file.path for file in visible if fnmatchcase(file.name, part)]
     return host.existing(map(PathStatus, paths))
 
 
-class FileTree(Listing):
+class FileTree(DirectoryEntries):
     """Everything in a directory of settings, down to four levels, with the contents of its small files."""
 
     depth = 4

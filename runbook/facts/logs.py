@@ -24,7 +24,7 @@ class LogLines:
 
 
 @dataclass(frozen=True)
-class Journal(SingleFact[LogLines]):
+class JournalLines(SingleFact[LogLines]):
     """The last `count` lines of the journal. `selection`: arguments of journalctl, such as `--since` and matches."""
 
     selection: tuple[str, ...]
@@ -51,7 +51,7 @@ count=$1; shift
 
 
 @dataclass(frozen=True)
-class JournalMatches(Journal):
+class JournalMatches(JournalLines):
     """The last `count` texts that an extended regular expression matches, in a journal of any length."""
 
     pattern: str = field(kw_only=True)

@@ -81,7 +81,7 @@ class ReaderId(SingleFact[int]):
 
 
 @dataclass(frozen=True)
-class HostClock:
+class ClockReading:
     """One moment on a host: `now` in seconds since 1970, `uptime` in seconds. `hertz`: clock ticks in a second."""
 
     now: float
@@ -98,7 +98,7 @@ class HostClock:
         return self.booted + ticks / self.hertz
 
 
-class Clock(SingleFact[HostClock]):
+class Clock(SingleFact[ClockReading]):
     """The clocks of the host."""
 
     program = "the clock"
@@ -110,9 +110,9 @@ for _ in 1 2 3 4 5 6 7 8 9; do
 done
 echo "$now $uptime"; exec getconf CLK_TCK"""
 
-    def read(self, fetched: Fetched) -> HostClock:
+    def read(self, fetched: Fetched) -> ClockReading:
         now, uptime, hertz = fetched.out.split()
-        return HostClock(float(now), float(uptime), int(hertz))
+        return ClockReading(float(now), float(uptime), int(hertz))
 
 
 @dataclass(frozen=True)
@@ -165,7 +165,7 @@ class LoadableModule(SingleFact[bool]):
 
 
 @dataclass(frozen=True)
-class Usage(SingleFact[str]):
+class HelpText(SingleFact[str]):
     """The text that an installed program prints for `--help`, whatever its exit status."""
 
     name: str

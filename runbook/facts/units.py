@@ -57,12 +57,14 @@ class Unit(Fact[UnitState]):
 
     program = _SYSTEMD
     # No property is named: 219-78 gives up at one that a unit lacks, such as the MainPID of a timer.
-    script = 'exec systemctl show -- "$@"'
+    script = 'command -v systemctl >/dev/null || { echo none; exit; }\nexec systemctl show -- "$@"'
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[UnitState]]:
         if fetched.status:
             return {}
+        if fetched.out.strip() == "none":  # a host without systemd
+            return dict.fromkeys(asked, Missing())
         # Only the order tells which paragraph belongs to an alias. A value may contain an empty line.
         paragraphs = fetched.out.strip().split("\n\n") if len(asked) > 1 else [fetched.out]
         return {fact: _unit(dict(facts(text))) for fact, text in zip(asked, paragraphs, strict=True)}

@@ -204,7 +204,8 @@ class Service(_Guarded):
         if self.enabled is None:
             return {}
         enablement = unit.enablement
-        if unit.load == "loaded" and enablement in ("", "bad"):  # an init script, on CentOS 7.2 and 7.9
+        has_file = unit.load == "loaded" and not unit.needs_reload and unit.properties.get("Transient") != "yes"
+        if has_file and enablement in ("", "bad"):  # an init script, on CentOS 7.2 and 7.9
             enablement = host.need(Enablement(self.name))
         if enablement != _UNTIL_BOOT and (enablement == "enabled") == self.enabled:
             return {}

@@ -20,8 +20,8 @@ from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile
 from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.facts.logs import Journal, LogLines, MatchingLines
-from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, HostClock, ProgramPath
+from runbook.facts.logs import JournalLines, LogLines, MatchingLines
+from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HostCapacity, ProgramPath
 from runbook.services.common.daemon.start_script import Shell
 from tests.model_host import ModelHost
 
@@ -76,7 +76,7 @@ class Shown(ModelHost):
             case MatchingLines(path):
                 lines = self.logs.get(path.rpartition("/")[2].removesuffix(".INFO"), ())
                 return LogLines(tuple(line for line in lines if _is_found(fact.patterns, line)))
-            case Journal():
+            case JournalLines():
                 return LogLines(tuple(self.refusal))
         return super()._value(fact)
 
@@ -88,7 +88,7 @@ def _is_found(patterns: tuple[str, ...], line: str) -> bool:
 
 def shown(cluster: Cluster, host: Host) -> Shown:
     """Return the present state of a host."""
-    model = Shown(host.name, clock=HostClock(EPOCH + cluster.now, cluster.now, _HERTZ))
+    model = Shown(host.name, clock=ClockReading(EPOCH + cluster.now, cluster.now, _HERTZ))
     _files(model, host)
     _zookeeper(model, host)
     model.install("mesos", host.files.get(PACKAGE, FIRST_MESOS), int(EPOCH + host.modified.get(PACKAGE, -EPOCH)))

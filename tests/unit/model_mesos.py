@@ -14,7 +14,7 @@ from runbook.facts.containers import ContainerDetails, InspectedContainer, Liste
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile
-from runbook.facts.logs import Journal, LogLines, MatchingLines
+from runbook.facts.logs import JournalLines, LogLines, MatchingLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, ProgramPath
 from runbook.services.mesos.reset import latest_path
 
@@ -90,6 +90,6 @@ class MesosHost(ModelHost):
                 return DiskSpace("/", "xfs", 67108864 * 4096, 0, 0)
             case MatchingLines():
                 return LogLines(tuple(self.log.splitlines()))
-            case Journal():
+            case JournalLines():
                 return LogLines(tuple(self.journal.splitlines()))
         return super()._value(fact)

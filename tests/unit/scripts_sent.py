@@ -400,6 +400,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "operations.drills.faults.InjectedFault.undo": ask(
             lambda hosts: faults.frozen(site, DRILLS["host"]).undo(hosts, host.name, "record")
         ),
+        "remote.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
         "remote.serving.ask.ask_one": lambda: serving.script("127.0.0.1", 9),
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
@@ -447,7 +448,7 @@ def saved_steps() -> list[Step]:
 
 def _of_software() -> Iterator[tuple[str, str]]:
     """Yield the scripts that save software, and those that install it."""
-    package = software_inventory.InstalledPackage("mesos", "0.28.0-2", "x86_64", "a" * 40)
+    package = software_inventory.PackageInUse("mesos", "0.28.0-2", "x86_64", "a" * 40)
     yield "software: originals", BEATING + software_packages.originals_script([package])
     yield "software: files", software_packages.files_script(["/etc/it's one"])
     yield "software: ZooKeeper", software_archives.zookeeper_scripts(site())[1]

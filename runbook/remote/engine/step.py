@@ -188,7 +188,8 @@ class Step(ABC):
 class ProbedState(str):
     """The `state` of a step: the output of its probe, and in `host` the facts of that moment.
 
-    A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution.
+    A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution. After a
+    change, it then also shows the later changes of the same wave.
     """
 
     host: HostFacts

@@ -15,7 +15,7 @@ import pandas as pd
 
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import LinkStatus, PathStatus
-from runbook.facts.logs import Journal, LogEnd, MatchingLines
+from runbook.facts.logs import JournalLines, LogEnd, MatchingLines
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts
@@ -76,13 +76,13 @@ Source for Docker: moby/moby#19728.
 """
 
 
-def _drops(since: str) -> Journal:
+def _drops(since: str) -> JournalLines:
     """Return the fact of journald's lines 'Suppressed N messages from /system.slice/UNIT'.
 
     219 drops lines of a unit beyond 1000 in 30 s (journald-server.c), 252 beyond 10000. The id is that of
     SD_MESSAGE_JOURNAL_DROPPED in sd-messages.h.
     """
-    return Journal(("--since", since, "MESSAGE_ID=a596d6fe7bfa4994828e72309e95d61e"), 3000)
+    return JournalLines(("--since", since, "MESSAGE_ID=a596d6fe7bfa4994828e72309e95d61e"), 3000)
 
 
 def _about(units: Iterable[str], drops: Iterable[str]) -> list[str]:
@@ -232,8 +232,8 @@ def explain(hosts: Hosts, program: str, failures: Iterable[KnownFailure], *, uni
 
 
 def _explained(host: HostFacts, program: str, unit: str, failures: Iterable[KnownFailure]) -> Iterator[Finding]:
-    output = Journal(("--since", RECENT, *output_of(unit, program)))
-    messages = Journal(("--since", RECENT, f"UNIT={unit}.service"), 20)
+    output = JournalLines(("--since", RECENT, *output_of(unit, program)))
+    messages = JournalLines(("--since", RECENT, f"UNIT={unit}.service"), 20)
     journals = (output, messages, _drops(RECENT))
     host.load([Unit(unit), *journals])
     printed, reported, drops = (_lines_if_known(host, journal) for journal in journals)
@@ -254,7 +254,7 @@ def _explained(host: HostFacts, program: str, unit: str, failures: Iterable[Know
         yield Finding(host.name, "journald dropped log lines: the cause may be missing", dropped[-1], RAISE_LIMIT)
 
 
-def _lines_if_known(host: HostFacts, journal: Journal) -> tuple[str, ...]:
+def _lines_if_known(host: HostFacts, journal: JournalLines) -> tuple[str, ...]:
     answer = host[journal]
     return answer.value.lines if isinstance(answer, Found) else ()
 

@@ -18,7 +18,7 @@ from runbook.facts import Fact, FactUnknown, Found, HostFacts, Missing, Unknown
 from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.docker import DockerInfo
-from runbook.facts.logs import Journal, LogEnd
+from runbook.facts.logs import JournalLines, LogEnd
 from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
@@ -52,7 +52,7 @@ MANY = 50
 """Exited Mesos containers are reported if a host has at least this many."""
 _INSPECTED = 20
 """The number of the latest exited containers whose end is examined."""
-_RECENT = Journal(("--since", "15 min ago", "-u", UNIT), 2000)
+_RECENT = JournalLines(("--since", "15 min ago", "-u", UNIT), 2000)
 
 
 def explain(site: Site, hosts: Hosts) -> Findings:
@@ -124,7 +124,7 @@ def last_starts(host: HostFacts) -> list[str]:
 
     If the journal is unknown, the only line is the reason.
     """
-    answer = host[Journal(("-u", UNIT), 60)]
+    answer = host[JournalLines(("-u", UNIT), 60)]
     if not isinstance(answer, Found):
         return [f"could not read the journal: {answer}"]
     lines = [mask(line)[:600] for line in answer.value.lines]

@@ -25,7 +25,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of
-from runbook.facts.logs import Journal
+from runbook.facts.logs import JournalLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
 from runbook.facts.units import NO_UNIT, Unit, UnitState
 from runbook.remote.engine.step import Step, state_on
@@ -358,7 +358,7 @@ def _registration(
     if state is not None and state.get("id") == slave_id:
         return SlaveInfo.of_state(state), "the slave"
     if _unit(facts).active != "active":
-        log = facts.need(Journal(("-n", "2000", *output_of(SLAVE, site.mesos.slave_program)), 2000))
+        log = facts.need(JournalLines(("-n", "2000", *output_of(SLAVE, site.mesos.slave_program)), 2000))
         refusal = SlaveInfo.of_log("\n".join(log.lines))
         if refusal is not None and refusal[0].id == slave_id:
             return refusal[0], "its refusal to start"

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from runbook.facts import HostFacts
 from runbook.facts.contents import FileStart
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, Listing
+from runbook.facts.files import DirectoryEntries, FileText
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.routes import GUIDE, Hop, line
 from runbook.services.versions.table import Component, Refusal, dotted, of_image, unsupported
@@ -27,13 +27,13 @@ _UPGRADE_FILES = ("mysql_upgrade_history", "mysql_upgrade_info")
 def facts_of(directory: str) -> list[AnyFact]:
     """Return the facts with which `of_data` begins."""
     texts = (FileText(f"{directory}/{name}") for name in _UPGRADE_FILES)
-    return [Listing(directory), Listing(f"{directory}/#innodb_redo"), *texts]
+    return [DirectoryEntries(directory), DirectoryEntries(f"{directory}/#innodb_redo"), *texts]
 
 
 def of_data(host: HostFacts, directory: str) -> Release | None:
     """Return the newest release that has left its version in a data directory; None if none has. Raises FactUnknown."""
-    logs = [file.path for file in host.value(Listing(directory)) or () if file.name == "ib_logfile0"]
-    later = host.value(Listing(f"{directory}/#innodb_redo")) or ()
+    logs = [file.path for file in host.value(DirectoryEntries(directory)) or () if file.name == "ib_logfile0"]
+    later = host.value(DirectoryEntries(f"{directory}/#innodb_redo")) or ()
     logs += [file.path for file in later if re.fullmatch(r"#ib_redo\d+", file.name)]
     headers = host.existing(FileStart(path, _CREATOR.stop) for path in logs)
     stamps = [re.sub(rb"[^A-Za-z0-9. ]", b"", header.data[_CREATOR]).decode() for header in headers]

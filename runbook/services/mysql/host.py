@@ -9,7 +9,7 @@ from runbook.errors import NotFound, RunbookError
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
 from runbook.facts.docker import docker_daemon
-from runbook.facts.files import Listing
+from runbook.facts.files import DirectoryEntries
 from runbook.facts.images import InspectedImage
 from runbook.facts.processes import TASK_ID, variables
 from runbook.remote.hosts import Hosts
@@ -110,7 +110,7 @@ class DataHost:
         """Read the host, also if no Docker runs on it. Raises FactUnknown and the errors of the connection."""
         volume, tag = site.mysql.volume, site.image(site.mysql.image).tag
         host.load([AllContainers(), *data_version.facts_of(volume)])
-        entries = host.value(Listing(volume))
+        entries = host.value(DirectoryEntries(volume))
         directories = [entry.name for entry in entries or () if entry.kind == "directory"]
         if "mysql" in directories:
             state = "initialised"

@@ -29,7 +29,7 @@ from dataclasses import dataclass, field
 
 from runbook.errors import ParameterError, ServiceError
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import Listing, PathStatus
+from runbook.facts.files import DirectoryEntries, PathStatus
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.ssh.shell import quote
@@ -193,11 +193,11 @@ class RetiredSecrets(Step):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        return (PathStatus(self.path), Listing(state_path("backup")))
+        return (PathStatus(self.path), DirectoryEntries(state_path("backup")))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        backups = [record.path + self.path for record in host.value(Listing(state_path("backup"))) or ()]
+        backups = [record.path + self.path for record in host.value(DirectoryEntries(state_path("backup"))) or ()]
         present = [file.path for file in host.existing(map(PathStatus, [self.path, *backups])) if file.kind == "file"]
         if not present:
             return None

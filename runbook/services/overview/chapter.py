@@ -99,6 +99,9 @@ def readiness(result: preflight.Preflight, hosts: Hosts) -> CheckOutcome:
     """Return whether preflight found none of `hosts` with a problem. No chapter repairs one."""
     names = {host.name for host in hosts}
     problems = [finding for finding in result.having(Severity.PROBLEM) if finding.subject in names]
+    if not problems and (unknown := [finding for finding in result.unevaluated if finding.subject in names]):
+        causes = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in unknown)
+        return CheckOutcome.not_evaluated(f"no problem was found, but some checks are unknown: {causes}")
     text = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in problems) or "no host has a problem"
     hint = "follow the hints in the table, or leave out a host with --hosts"
     return CheckOutcome(not problems, text, result.frame.reset_index(), hint, blocks=True)

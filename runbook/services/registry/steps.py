@@ -27,7 +27,7 @@ from runbook.facts import Found, HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import Listing, PathStatus
+from runbook.facts.files import DirectoryEntries, PathStatus
 from runbook.hashing import sha256
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
@@ -463,7 +463,11 @@ class DockerWithTrust(PackagedDaemon):
         if directory is None or directory.modified <= started:
             return []
         # A directory's mtime changes when an entry is added or removed. If no entry has that time, one was removed.
-        entries = [file for files in host.existing([Listing(directory.path), Listing(CERTIFICATES)]) for file in files]
+        entries = [
+            file
+            for files in host.existing([DirectoryEntries(directory.path), DirectoryEntries(CERTIFICATES)])
+            for file in files
+        ]
         moments = [moment for file in entries for moment in (file.modified, file.changed)]
         if any(abs(int(moment) - int(directory.modified)) <= 1 for moment in moments):
             return []

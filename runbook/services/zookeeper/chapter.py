@@ -17,6 +17,7 @@ from runbook.remote.probes import timed
 from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
+from runbook.services.common.daemon.fitting import RefusedSettings
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import install
@@ -145,6 +146,8 @@ class ZooKeeper(Chapter):
             member = unused.pop(host.name, None)
             if member is None and host.name in running:  # its turn has come
                 member = running_members(self.site, self._members.only(host.name)).get(host.name)
+            if member is not None and member.problem:  # its process could not be compared with its files
+                return [RefusedSettings("zookeeper", member.problem, "repair that on the host, then run this again")]
             differences = member.settings(self.site, host) if member else None
             return [*planned, *with_unit(self.site, service(self.site, differences, hosts=self._members))]
 

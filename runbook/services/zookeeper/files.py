@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts
-from runbook.facts.files import FileText, HostFile, Listing, PathStatus, text_of
+from runbook.facts.files import DirectoryEntries, FileText, HostFile, PathStatus, text_of
 from runbook.facts.users import DeniedPaths, UserName, reader_name
 from runbook.findings import Finding
 from runbook.hashing import sha256
@@ -117,7 +117,7 @@ class MemberFiles:
     def read(cls, site: Site, host: HostFacts) -> MemberFiles:
         """Begin to read the files on a host."""
         paths = (started_with(), *_settings(site), *_scripts(site))
-        listings = map(Listing, (site.zookeeper.conf_dir, _DROP_INS))
+        listings = map(DirectoryEntries, (site.zookeeper.conf_dir, _DROP_INS))
         host.load([*HostMember.needed_facts(site), *map(FileText, paths), *listings])
         return cls(HostMember(site, host))
 
@@ -174,7 +174,9 @@ class MemberFiles:
         member = self.member
         site, host, logs = member.site, member.host, member.site.zookeeper.log_dir
         snapshots, transactions = (f"{directory}/version-2" for directory in self._stores)
-        host.load([*map(Listing, (snapshots, transactions, logs)), *map(PathStatus, (snapshots, transactions))])
+        host.load(
+            [*map(DirectoryEntries, (snapshots, transactions, logs)), *map(PathStatus, (snapshots, transactions))]
+        )
         stores = [path if is_directory(host, path) else posixpath.dirname(path) for path in (snapshots, transactions)]
         places = [*stores, site.zookeeper.pid_dir, logs, *([] if member.process else [pid_file(site)])]
         written = [*host.existing(map(PathStatus, places)), *entries(host, transactions, "log.*")]

@@ -12,7 +12,7 @@ from functools import partial
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileDigest, FileText, Listing, PathStatus, text_of
+from runbook.facts.files import DirectoryEntries, FileDigest, FileText, PathStatus, text_of
 from runbook.facts.users import UserName
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
@@ -134,11 +134,11 @@ class Installation(Step):
         if installed:
             message = f"{zookeeper.home} was installed from another archive (SHA-256 {installed[:12]}…)"
             return f"{message}, and the runbook does not upgrade ZooKeeper", f"name that archive again; or, {keep}"
-        home, contents = host.value(PathStatus(zookeeper.home)), host.value(Listing(zookeeper.home))
+        home, contents = host.value(PathStatus(zookeeper.home)), host.value(DirectoryEntries(zookeeper.home))
         if contents or (home is not None and home.kind == "file"):
             return f"{zookeeper.home} is not empty", f"set zookeeper.home to a new directory; or, {keep}"
         stores = [f"{path}/version-2" for path in (zookeeper.data_dir, member.data_log_dir)]
-        if data := [store for store in stores if host.value(Listing(store))]:
+        if data := [store for store in stores if host.value(DirectoryEntries(store))]:
             hint = f"{keep} and set zookeeper.home to it; if no client needs its znodes, stop it and move that away"
             return f"{data[0]} has the data of another installation", hint
         if member.candidates:

@@ -17,7 +17,7 @@ from functools import cached_property
 
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.fact import AnyFact
-from runbook.facts.files import FileText, FileTree, HostFile, Listing, PathStatus, RealPath, text_of
+from runbook.facts.files import DirectoryEntries, FileText, FileTree, HostFile, PathStatus, RealPath, text_of
 from runbook.facts.names import resolved_names
 from runbook.facts.processes import CommandLines, Process, ProcessDetails
 from runbook.facts.units import NO_UNIT, Unit
@@ -87,7 +87,7 @@ def _seen_from(process: ProcessDetails, path: str) -> str:
 
 def entries(host: HostFacts, directory: str, pattern: str = "*") -> list[HostFile]:
     """Return the entries of a directory that a shell pattern matches, sorted by name; none if it is missing."""
-    files = host.value(Listing(directory)) or ()
+    files = host.value(DirectoryEntries(directory)) or ()
     return [file for file in files if fnmatchcase(file.name, pattern) and not file.name.startswith(".")]
 
 
@@ -112,7 +112,11 @@ def has_java(host: HostFacts, conf_dir: str) -> bool:
     return any(_has_line(file, "[^#]*JAVA_HOME=") for file in host.existing(files))
 
 
-_UNITS, _INIT_SCRIPTS, _RC_LOCAL = FileTree("/etc/systemd/system"), Listing("/etc/rc3.d"), FileText("/etc/rc.local")
+_UNITS, _INIT_SCRIPTS, _RC_LOCAL = (
+    FileTree("/etc/systemd/system"),
+    DirectoryEntries("/etc/rc3.d"),
+    FileText("/etc/rc.local"),
+)
 _CRONTAB, _CRONTABS = FileText("/etc/crontab"), (FileTree("/etc/cron.d"), FileTree("/var/spool/cron"))
 
 

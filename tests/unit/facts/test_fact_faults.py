@@ -22,6 +22,7 @@ from runbook.facts.disks import Disk, QuickUsage, XfsHasFileTypes
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import (
+    DirectoryEntries,
     DirectoryLabels,
     FileDigest,
     FileEnds,
@@ -29,14 +30,13 @@ from runbook.facts.files import (
     FileTree,
     IsShellScript,
     LinkStatus,
-    Listing,
     PathStatus,
     RealPath,
     WrongLabel,
 )
 from runbook.facts.images import InspectedImage, ListedImages
 from runbook.facts.listeners import ListeningSockets
-from runbook.facts.logs import Journal, JournalMatches, LogEnd, MatchingLines
+from runbook.facts.logs import JournalLines, JournalMatches, LogEnd, MatchingLines
 from runbook.facts.names import CanonicalName, Interfaces, NameAddresses
 from runbook.facts.packages import (
     ChangedFiles,
@@ -52,13 +52,13 @@ from runbook.facts.processes import CommandLines, Environments, Process, Process
 from runbook.facts.system import (
     Capacity,
     Clock,
+    HelpText,
     LoadableModule,
     ProgramPath,
     Programs,
     ProgramVersion,
     ReaderId,
     Uname,
-    Usage,
 )
 from runbook.facts.units import Enablement, FailedUnits, ManagerEnvironment, SystemdVersion, SystemState, Unit
 from runbook.facts.users import DeniedPaths, UserName
@@ -97,12 +97,12 @@ PROGRAMS = {
     InstalledPackage("mesos"): ("rpm",),
     Interfaces(): ("ip",),
     IsShellScript("/etc/profile"): ("sh",),
-    Journal(("-u", "docker")): ("journalctl", "tail"),
+    JournalLines(("-u", "docker")): ("journalctl", "tail"),
     JournalMatches(("-u", "docker"), pattern="x"): ("journalctl", "grep", "tail"),
     LinkStatus("/etc/passwd"): FIND,
     ListedImages(): ("docker",),
     ListeningSockets(): ("ss",),
-    Listing("/etc/default"): FIND,
+    DirectoryEntries("/etc/default"): FIND,
     LoadableModule("overlay"): ("modprobe",),
     LogEnd("/etc/passwd"): ("tail",),
     ManagerEnvironment(): ("systemctl",),
@@ -130,7 +130,7 @@ PROGRAMS = {
     SystemdVersion(): ("systemctl",),
     Uname(): ("uname",),
     Unit("docker"): ("systemctl",),
-    Usage("mesos-slave"): ("mesos-slave",),
+    HelpText("mesos-slave"): ("mesos-slave",),
     UserName("root"): ("getent",),
     WorkingDirectories(): ("readlink",),
     WrongLabel("/etc/passwd"): ("restorecon",),
@@ -139,7 +139,7 @@ PROGRAMS = {
 ANSWERS = {
     (ContainerLog, "docker"): ("is silent", "babbles"),  # a log may contain anything
     (EditedPaths, "docker"): ("is silent", "babbles"),  # only lines about its paths count
-    (Journal, "journalctl"): ("is silent", "babbles"),
+    (JournalLines, "journalctl"): ("is silent", "babbles"),
     (JournalMatches, "journalctl"): ("is silent", "babbles"),
     (LoadableModule, "modprobe"): ("fails", "is silent", "babbles"),  # its status is its whole answer
     (WrongLabel, "restorecon"): ("is silent", "babbles"),  # it names only wrong labels
@@ -188,7 +188,8 @@ def test_a_fault_makes_only_its_own_fact_unknown(
         host.load([fact, other])
         assert isinstance(host[other], Found)
     cause = {"fails": "out of luck", "hangs": "did not answer within 0.2 s"}.get(fault, "could not ask")
-    with pytest.raises(FactUnknown, match=f"{cause}|grep: /proc/"):  # a process may end while grep reads
+    # The last error may be about a process that has ended meanwhile, or from a writer to the failed program.
+    with pytest.raises(FactUnknown, match=f"{cause}|: /proc/|signal 13|Broken pipe"):
         host.value(fact)
 
 

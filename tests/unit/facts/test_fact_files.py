@@ -10,7 +10,16 @@ import pytest
 from local_host import ME, SHELLS, LocalHost
 
 from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
-from runbook.facts.files import FileDigest, FileText, FileTree, LinkStatus, Listing, PathStatus, RealPath, text_of
+from runbook.facts.files import (
+    DirectoryEntries,
+    FileDigest,
+    FileText,
+    FileTree,
+    LinkStatus,
+    PathStatus,
+    RealPath,
+    text_of,
+)
 from runbook.facts.paths import LARGEST
 from runbook.facts.processes import CommandLines, Environments, Process, Processes
 from runbook.facts.system import Clock, ReaderId
@@ -48,8 +57,8 @@ def test_any_name_is_found_or_missing(here: HostFacts, tree: Path) -> None:
     paths = [written(tree / name, name.encode()) for name in NAMES]
     assert tuple(file.text for file in here.existing(map(FileText, paths))) == NAMES
     assert here.existing(map(FileDigest, paths)) == [sha256(name.encode()) for name in NAMES]
-    assert [file.name for file in here.need(Listing(str(tree)))] == sorted(NAMES)
-    for kind in (FileText, FileDigest, Listing):
+    assert [file.name for file in here.need(DirectoryEntries(str(tree)))] == sorted(NAMES)
+    for kind in (FileText, FileDigest, DirectoryEntries):
         assert here.existing(kind(f"{path}.none") for path in paths) == []
 
 
@@ -83,7 +92,7 @@ def test_what_may_not_be_read_is_neither_empty_nor_missing(unprivileged: HostFac
     try:
         with pytest.raises(FactUnknown, match="secret: Permission denied"):
             text_of(unprivileged, secret)
-        for fact in (FileDigest(secret), PathStatus(inner), Listing(f"{tree}/closed"), FileTree(str(tree))):
+        for fact in (FileDigest(secret), PathStatus(inner), DirectoryEntries(f"{tree}/closed"), FileTree(str(tree))):
             assert isinstance(unprivileged[fact], Unknown), fact
         assert unprivileged.need(PathStatus(secret)).mode == 0
     finally:

@@ -79,3 +79,7 @@ def test_a_client_without_its_daemon_gives_the_cause() -> None:
 def test_a_heading_without_rows_is_no_container() -> None:
     heading = recorded("ps.txt").stdout.partition("\n")[0]
     assert printing({RunningContainers: Fetched(0, heading)})[RunningContainers()] == Found(())
+
+
+def test_a_host_without_systemd_has_no_unit() -> None:
+    assert printing({Unit: Fetched(0, "none\n")})[Unit("docker")] == Missing()

@@ -24,7 +24,7 @@ from model_system import with_system
 from runbook.errors import NoLeader, NotReady, ParameterError
 from runbook.facts import Unknown
 from runbook.facts.disks import Disk, DiskSpace, QuickUsage
-from runbook.facts.system import BOOT_ID, HostClock, ProgramVersion
+from runbook.facts.system import BOOT_ID, ClockReading, ProgramVersion
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check import baseline, hosts, scheduling, stranded, zookeeper
 from runbook.operations.cluster_check.baseline import DAY, Baseline
@@ -82,7 +82,7 @@ def space(used: int, free: int, mount: str = "/", free_inodes: int = 90) -> Disk
 
 def machine(used: int = 40_000_000, logs: int | None = 500_000, boot: str = "b1", uptime: float = 5 * DAY) -> ModelHost:
     """Return a host with a disk of 100,000,000 kB."""
-    host = replace(with_system(running_docker()), clock=HostClock(NOW, uptime)).write(BOOT_ID.path, f"{boot}\n")
+    host = replace(with_system(running_docker()), clock=ClockReading(NOW, uptime)).write(BOOT_ID.path, f"{boot}\n")
     host.given |= {Disk: space(used, 100_000_000 - used), QuickUsage("/var/log"): logs and logs * 1024}
     return host
 

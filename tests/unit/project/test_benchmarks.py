@@ -16,7 +16,7 @@ import pytest
 
 from benchmarks import fleet as fleets
 from benchmarks import measure, report, rollout, scripts, tracing
-from benchmarks.fleet import MAX_HOSTS, PACKAGE, SERVICE, VERSION, BenchmarkError, Fleet
+from benchmarks.fleet import MAX_HOSTS, PACKAGE, SERVICE, VERSION, BenchmarkError, Fleet, readable
 from benchmarks.measure import Run
 from benchmarks.tools import Ansible, Core, all_tools
 from runbook.site import Site
@@ -84,10 +84,14 @@ def test_scripts_reach_the_state_that_is_checked(fleet: Fleet) -> None:
 def test_the_probe_distinguishes_bare_and_converged_hosts(fleet: Fleet) -> None:
     address = fleet.hosts["host001"]
     script = json.loads((fleet.directory / "scripts.json").read_text())[address]
-    bare = execute(fleet, address, script["probe"]).stdout.splitlines()
-    assert not set(script["desired"]) & set(bare)
+
+    def shown() -> list[str]:
+        output = readable(execute(fleet, address, script["probe"]).stdout.splitlines())
+        return [text for text in script["desired"] if text in output]
+
+    assert shown() == []
     converge(fleet, address)
-    assert set(script["desired"]) <= set(execute(fleet, address, script["probe"]).stdout.splitlines())
+    assert shown() == script["desired"]
 
 
 def test_a_snapshot_changes_with_every_write(fleet: Fleet) -> None:

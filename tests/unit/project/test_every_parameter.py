@@ -40,7 +40,7 @@ from runbook.services.mysql.steps import mysql_app
 from runbook.services.overview import Overview, preflight
 from runbook.services.registry.certificate import Certificate
 from runbook.services.versions.inventory import HostVersions
-from runbook.services.versions.review import review
+from runbook.services.versions.review import VersionSurvey, review
 from runbook.services.zookeeper import checks as zookeeper_checks
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.config import ZooCfg
@@ -138,13 +138,13 @@ def tunnel(site: Site) -> object:
 
 @of_site
 def versions(site: Site) -> object:
-    output = "zookeeper_version=3.4.6.jar\ncgroup=2\n"
-    return [finding.evidence for finding in review(site, site.hosts[0], output, HostVersions.read(output), {})]
+    survey = VersionSurvey(HostVersions(cgroup_v2=True), "3.4.6")
+    return [finding.evidence for finding in review(site, site.hosts[0], survey, {})]
 
 
 @of_site
 def foreign_settings(site: Site) -> object:
-    chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="")
+    chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="", problem="")
     with patch.multiple(chapter, hosts=MagicMock(), _running_members=lambda: {"node1": member}):
         return chapter._foreign()
 

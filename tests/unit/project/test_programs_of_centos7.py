@@ -8,7 +8,7 @@ import pytest
 from local_host import PRESENT, LocalHost
 
 from runbook.facts.containers import running_containers
-from runbook.facts.logs import Journal
+from runbook.facts.logs import JournalLines
 
 # Docker 1.11.1, api/client/inspect.go, inspectElements: `break` at the first that is not there.
 DOCKER_1_11 = """\
@@ -63,5 +63,5 @@ def test_a_container_that_ended_meanwhile_hides_no_other(host: LocalHost) -> Non
 
 
 def test_the_last_lines_of_a_journal_are_shown(host: LocalHost) -> None:
-    lines = host.facts().need(Journal(("--since", "3 min ago"))).lines
+    lines = host.facts().need(JournalLines(("--since", "3 min ago"))).lines
     assert (len(lines), lines[-1]) == (300, "port is already allocated")

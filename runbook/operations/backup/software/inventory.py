@@ -36,7 +36,7 @@ MINIMAL = (
 
 
 @dataclass(frozen=True, order=True)
-class InstalledPackage:
+class PackageInUse:
     """A package on a host. `build` is the digest of its header. `rebuilt`: it was installed from a rebuilt file."""
 
     name: str
@@ -46,7 +46,7 @@ class InstalledPackage:
     rebuilt: bool = False
 
     @classmethod
-    def of(cls, build: PackageBuild) -> InstalledPackage:
+    def of(cls, build: PackageBuild) -> PackageInUse:
         """Return what a backup notes of a package."""
         return cls(build.name, build.version, build.arch, build.digest, build.build_host == REBUILT)
 
@@ -103,7 +103,7 @@ class HostSoftware:
     has_java: whether a Java is in PATH, from a package or not.
     """
 
-    needs: Mapping[str, tuple[InstalledPackage, ...]]
+    needs: Mapping[str, tuple[PackageInUse, ...]]
     zookeeper: str = ""
     images: frozenset[UsedImage] = frozenset()
     lacks: tuple[str, ...] = ()
@@ -127,7 +127,7 @@ class HostSoftware:
             if not owners:
                 lacks.append(f"Java, which belongs to no package ({java or 'it is not in PATH'})")
         needs = {
-            key: tuple(map(InstalledPackage.of, _with_dependencies(facts, builds, minimal)))
+            key: tuple(map(PackageInUse.of, _with_dependencies(facts, builds, minimal)))
             for key, builds in roots.items()
             if builds
         }
@@ -147,7 +147,7 @@ class HostSoftware:
         return cls(needs, zookeeper, images, tuple(lacks), failure, bool(java))
 
     @property
-    def packages(self) -> frozenset[InstalledPackage]:
+    def packages(self) -> frozenset[PackageInUse]:
         """All packages of `needs`."""
         return frozenset().union(*self.needs.values())
 
@@ -163,7 +163,7 @@ def _providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuil
     names = sorted({name for name in capabilities if not name.startswith(("rpmlib(", "("))})
     if not names:
         return []
-    return sorted(host.need(Providers(tuple(names))), key=lambda build: str(InstalledPackage.of(build)))
+    return sorted(host.need(Providers(tuple(names))), key=lambda build: str(PackageInUse.of(build)))
 
 
 def _with_dependencies(

@@ -23,7 +23,7 @@ from runbook.facts.files import FileDigest, PathStatus
 from runbook.facts.packages import ChangedFile, ChangedFiles, PackageHeader
 from runbook.hashing import file_sha256, sha256
 from runbook.operations.backup.software.harvest import ASKED, Harvest, files_in
-from runbook.operations.backup.software.inventory import InstalledPackage
+from runbook.operations.backup.software.inventory import PackageInUse
 from runbook.operations.backup.software.parsing import parse_package
 from runbook.operations.backup.software.rebuilding import Rebuild, build_of
 from runbook.paths import open_regular
@@ -88,7 +88,7 @@ paths | while IFS= read -r file; do [ ! -f "$file" ] || printf '%s\0' "$file"; d
 """
 
 
-def originals_script(packages: Collection[InstalledPackage]) -> str:
+def originals_script(packages: Collection[PackageInUse]) -> str:
     """Return the sh text that prints a tar archive of the original files that a host can get, named by their builds."""
     wanted = "".join(f" {package.build}={package}" for package in sorted(packages))
     return f"wanted={quote(wanted)}; artifacts={quote(state_path('artifacts'))}{_ORIGINALS}"
@@ -99,7 +99,7 @@ def files_script(paths: Collection[str]) -> str:
     return _FILES.format(paths=heredoc(b"".join(os.fsencode(path) + b"\n" for path in paths)))
 
 
-def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[InstalledPackage, Sequence[str]]) -> None:
+def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse, Sequence[str]]) -> None:
     """Add the file of each package, or enter it in `harvest.lacks`. Raises BackupError if the store cannot be written.
 
     holders: the names of the hosts that have each package.
@@ -150,7 +150,7 @@ class PackageState:
     changed: Mapping[ChangedFile, str] = field(repr=False)
 
     @classmethod
-    def read(cls, package: InstalledPackage, host: HostFacts) -> PackageState:
+    def read(cls, package: PackageInUse, host: HostFacts) -> PackageState:
         """Read a package on a host. Raises FactUnknown."""
         header, changed = host.need(PackageHeader(str(package))), host.need(ChangedFiles(str(package)))
         regular = [
@@ -174,16 +174,14 @@ class PackageState:
         return sha256("\n".join(lines).encode())
 
 
-def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: InstalledPackage) -> None:
+def _save_rebuilt(harvest: Harvest, hosts: Hosts, package: PackageInUse) -> None:
     states = hosts.examine(partial(PackageState.read, package))
     changes = {host: len(state.changed) for host, state in states.items() if isinstance(state, PackageState)}
     least_changed_first = sorted(states, key=lambda host: changes.get(host, 0))
     harvest.take(package.item, least_changed_first, lambda host: _rebuild(harvest, hosts, host, package, states[host]))
 
 
-def _rebuild(
-    harvest: Harvest, hosts: Hosts, host: str, package: InstalledPackage, state: PackageState | Unknown
-) -> None:
+def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: PackageInUse, state: PackageState | Unknown) -> None:
     place, hint = f"{host}: cannot rebuild {package}", "put its RPM file into /root of that host, and back up again"
     if isinstance(state, Unknown):
         raise StepFailed(f"{place}: {state}", hint)

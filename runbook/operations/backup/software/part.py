@@ -13,7 +13,7 @@ from runbook.operations.backup.part import Part
 from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import save_image, save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.harvest import PART, Harvest, entry_name
-from runbook.operations.backup.software.inventory import JAVA, HostSoftware, InstalledPackage, UsedImage
+from runbook.operations.backup.software.inventory import JAVA, HostSoftware, PackageInUse, UsedImage
 from runbook.operations.backup.software.packages import save_packages
 from runbook.secrets import mask
 from runbook.site import ROLES, Site
@@ -44,7 +44,7 @@ class ClusterSoftware:
                 holders.setdefault(thing, []).append(name)
         return dict(sorted(holders.items(), key=lambda item: -len(item[1])))
 
-    def needed_by(self, package: InstalledPackage) -> tuple[str, ...]:
+    def needed_by(self, package: PackageInUse) -> tuple[str, ...]:
         """Return the files of the dependencies of a role's package, except those that other roles install."""
         needs = self.hosts[self.packages[package][0]].needs
         of_roles = needs.keys() - {JAVA}
@@ -139,7 +139,7 @@ def _contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str
     def saved(file: str) -> tuple[str, str]:
         return file, writer.entries[entry_name(file)].sha256
 
-    def saved_package(package: InstalledPackage) -> SavedPackage:
+    def saved_package(package: PackageInUse) -> SavedPackage:
         rebuilt = writer.entries[entry_name(package.file)].facts["rebuilt"]
         return SavedPackage(*saved(package.file), package.name, package.version, rebuilt, cluster.needed_by(package))
 

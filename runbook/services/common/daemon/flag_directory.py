@@ -10,7 +10,7 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree, text_of
-from runbook.facts.system import Usage
+from runbook.facts.system import HelpText
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.flags import FlagSource, flag_of_file
@@ -75,7 +75,7 @@ class FlagDirectory(Step):
         if self.known:
             return name.removeprefix("?") not in self.known
         flag = name.removeprefix("?").removeprefix("no-")
-        usage = None if flag in self.source.own else host.value(Usage(self.source.unit))
+        usage = None if flag in self.source.own else host.value(HelpText(self.source.unit))
         return usage is not None and f"--{flag}=" not in usage and f"--[no-]{flag} " not in usage
 
     def _assigned(self, host: HostFacts) -> Iterator[tuple[str, str]]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts
-from runbook.facts.files import FileText, HostFile, Listing
+from runbook.facts.files import DirectoryEntries, FileText, HostFile
 from runbook.services.common.daemon.hiding import is_secret
 from runbook.services.common.daemon.unit_file import included
 
@@ -76,7 +76,7 @@ class NamedFiles:
             return []
         if "*" not in pattern:
             return [pattern]
-        entries = self.host.value(Listing(directory)) or ()
+        entries = self.host.value(DirectoryEntries(directory)) or ()
         paths = [entry.path for entry in entries if fnmatchcase(entry.path, pattern) and not entry.name.startswith(".")]
         if not paths:
             self.absent.add(pattern)

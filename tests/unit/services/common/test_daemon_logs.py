@@ -12,7 +12,7 @@ from model_host import ModelHost, on_models
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
-from runbook.facts.logs import Journal, LogEnd, LogLines
+from runbook.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts
 from runbook.services.common import logs
@@ -26,11 +26,11 @@ CRASH = (
 
 
 def with_journal(output: tuple[str, ...] = (), systemd: tuple[str, ...] = (), drops: tuple[str, ...] = ()) -> ModelHost:
-    def lines(journal: Journal) -> LogLines:
+    def lines(journal: JournalLines) -> LogLines:
         fields = {"SYSLOG_IDENTIFIER": output, "UNIT": systemd, "MESSAGE_ID": drops}
         return LogLines(fields[journal.selection[-1].partition("=")[0]])
 
-    return ModelHost(given={Journal: lines})
+    return ModelHost(given={JournalLines: lines})
 
 
 def explained(host: ModelHost | Unknown, monkeypatch: pytest.MonkeyPatch) -> list[Finding]:
@@ -60,7 +60,10 @@ def test_without_a_known_cause_the_evidence_is_from_program_and_systemd(monkeypa
 
 @pytest.mark.parametrize(
     "host",
-    [ModelHost(given={Journal: Unknown("broken")}).unit("marathon", 7), Unknown("broken", HostUnreachable("broken"))],
+    [
+        ModelHost(given={JournalLines: Unknown("broken")}).unit("marathon", 7),
+        Unknown("broken", HostUnreachable("broken")),
+    ],
 )
 def test_a_log_that_cannot_be_read_is_a_finding(host: ModelHost | Unknown, monkeypatch: pytest.MonkeyPatch) -> None:
     (finding,) = explained(host, monkeypatch)

@@ -11,7 +11,7 @@ from mesos_site import site
 from model_host import ModelHost
 
 from runbook.errors import StepFailed
-from runbook.facts.system import Usage
+from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER
@@ -20,12 +20,12 @@ from runbook.services.mesos.steps import flag_directory
 MESOS = flag_directory(MASTER)
 MARATHON = next(step for step in marathon.settings(site(), site().hosts[0]) if isinstance(step, FlagDirectory))
 # the lines' form is that of stout's flags (Mesos 0.28.0, 3rdparty/libprocess/3rdparty/stout/include/stout/flags)
-USAGE = "Usage: mesos-master [options]\n  --[no-]hostname_lookup     Whether …\n  --roles=VALUE    A comma …"
+USAGE = "HelpText: mesos-master [options]\n  --[no-]hostname_lookup     Whether …\n  --roles=VALUE    A comma …"
 
 
 def state(*names: str, variables: tuple[str, ...] = ()) -> str:
     """A host with these files in the directories of both daemons; variables are written as `NAME FILE`."""
-    host = ModelHost(given={Usage: USAGE})
+    host = ModelHost(given={HelpText: USAGE})
     for name in names:
         host.write(f"{MESOS.directory}/{name}", "x\n").write(f"{MARATHON.directory}/{name}", "x\n")
     for name, path in map(str.split, variables):

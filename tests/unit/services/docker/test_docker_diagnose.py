@@ -19,7 +19,7 @@ from model_host import ModelHost, on_models
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
 from runbook.facts.disks import Disk, DiskSpace
-from runbook.facts.logs import Journal, LogEnd, LogLines
+from runbook.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.facts.units import Unit
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts
@@ -32,7 +32,7 @@ def disk(used: int = 30, inodes: int = 1) -> DiskSpace:
 
 
 def described(host: ModelHost, *journal: str, space: DiskSpace | Unknown | None = None) -> ModelHost:
-    host.given |= {Journal: LogLines(journal), LogEnd: None, Disk: disk() if space is None else space}
+    host.given |= {JournalLines: LogLines(journal), LogEnd: None, Disk: disk() if space is None else space}
     return host
 
 

@@ -21,7 +21,7 @@ from registry_site import ADDRESS, site
 from test_docker_steps import PACKAGE, SERVICE, FakeHosts, engine, planned
 
 from runbook.facts.containers import RunningContainers
-from runbook.facts.system import HostClock
+from runbook.facts.system import ClockReading
 from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps, workload
@@ -171,7 +171,7 @@ def test_a_container_is_not_back_until_it_has_run_for_a_while() -> None:
     host = add_container(running_docker(), "young", StartedAt="2016-06-03T09:12:58.123456789Z")
     add_container(host, "old", StartedAt="2016-06-03T09:12:40.1Z")
     add_container(host, "crashing", StartedAt="2016-06-03T09:12:00Z", Restarting=True)
-    host.clock = HostClock(1464945180, 1000)
+    host.clock = ClockReading(1464945180, 1000)
     assert DaemonState.of(host.facts()).unsteady == {"young", "crashing"}
 
 

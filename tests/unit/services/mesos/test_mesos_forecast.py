@@ -14,7 +14,7 @@ from model_mesos import MesosHost
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
 from runbook.facts.files import LinkStatus
-from runbook.facts.logs import Journal, MatchingLines
+from runbook.facts.logs import JournalLines, MatchingLines
 from runbook.facts.processes import Environments
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.diagnose import DESTROYED
@@ -178,7 +178,9 @@ def test_a_host_that_does_not_answer_has_no_forecast() -> None:
     assert list(table([slave]).frame["outcome"]) == [slave.outcome]
 
 
-@pytest.mark.parametrize("fact", [LinkStatus, BOOT_ID, OWN_CGROUPS, Capacity, Journal, MatchingLines, Environments])
+@pytest.mark.parametrize(
+    "fact", [LinkStatus, BOOT_ID, OWN_CGROUPS, Capacity, JournalLines, MatchingLines, Environments]
+)
 def test_with_an_unknown_fact_there_is_no_forecast(fact: object) -> None:
     host = slave_host(running=False)
     host.given[fact] = Unknown("it failed")

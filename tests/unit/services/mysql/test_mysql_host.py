@@ -11,7 +11,7 @@ from mysql_site import site
 from runbook.errors import HostUnreachable, NotFound
 from runbook.facts import Unknown
 from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer, ListedContainer
-from runbook.facts.files import Listing
+from runbook.facts.files import DirectoryEntries
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.remote.hosts import Hosts
 from runbook.services.mysql.host import DataHost, MySqlContainer
@@ -98,7 +98,7 @@ def test_read_only_and_temporary_volumes_do_not_count() -> None:
 def test_missing_answers_are_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: Unknown("no route", HostUnreachable("no route to node2")))
     assert str(DataHost.ask(Hosts.of(site())).problem) == "no route to node2"
-    for kind in (Listing, InspectedContainer, InspectedImage):
+    for kind in (DirectoryEntries, InspectedContainer, InspectedImage):
         host = model(RUNNING)
         host.given[kind] = Unknown("out of luck")
         on_models(monkeypatch, lambda name, host=host: host)
