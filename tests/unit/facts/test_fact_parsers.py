@@ -8,13 +8,14 @@ from docker_payloads import CONTAINERS, recorded
 from given_facts import of_centos7, printing
 
 import runbook
-from runbook.facts import Found, Unknown
+from runbook.facts import Found, Missing, Unknown
 from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import ListeningSockets
+from runbook.facts.units import Unit
 
 
 def test_the_released_function_of_this_name_still_works() -> None:

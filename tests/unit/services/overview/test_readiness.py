@@ -1,0 +1,20 @@
+"""The claim of chapter 0 that the hosts are ready."""
+
+from __future__ import annotations
+
+from mesos_site import site
+
+from runbook.findings import Finding, Severity
+from runbook.remote.hosts import Hosts
+from runbook.services.overview.chapter import readiness
+from runbook.services.overview.preflight import Preflight
+
+
+def test_an_unknown_check_does_not_pass_for_a_ready_host() -> None:
+    hosts = Hosts.of(site())
+    unknown = Finding("node1", "unknown", "could not ask df: out of luck", "", Severity.UNKNOWN)
+    result = Preflight("test", (), {"disks": [unknown]})
+    outcome = readiness(result, hosts)
+    assert (outcome.holds, outcome.evaluated) == (False, False)
+    assert "node1: could not ask df" in outcome.text
+    assert readiness(result, hosts.only("node2")).holds
