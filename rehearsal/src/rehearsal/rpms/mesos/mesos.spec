@@ -31,6 +31,8 @@ install -Dm 0644 %{SOURCE6} %{buildroot}/etc/default/mesos-master
 install -Dm 0644 %{SOURCE7} %{buildroot}/etc/default/mesos-slave
 for double in %{SOURCE8} %{SOURCE9}; do tar -xf $double -C $home/doubles; done
 ln -s ../mesos-rehearsal/doubles/mesos/executor.py %{buildroot}/usr/libexec/mesos/mesos-executor
+# The env of coreutils 8.22, which a node may have, lacks -S.
+sed -i '1s|.*|#!/usr/bin/python3 -IS|' $home/doubles/mesos/executor.py
 python3 -m compileall -q -s %{buildroot} $home
 echo zk://localhost:2181/mesos >%{buildroot}/etc/mesos/zk
 echo 1 >%{buildroot}/etc/mesos-master/quorum
