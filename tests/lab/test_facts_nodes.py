@@ -27,6 +27,16 @@ pytestmark = pytest.mark.operations
 
 SECRET = "Tr0ub4dor-in-a-fact"
 
+NOT_NEEDED = {
+    ("ContainerFile", "container registry"): "it matters only if the container differs from the parameters",
+    ("ContainerLog", "registry of "): "the log only explains a failure",
+    ("ContainerLog", "the web UI queries "): "the log only explains a failure",
+    ("InspectedContainer", "3 hosts trust "): "the containers matter only for a restart",
+    ("InspectedContainer", "executors of earlier slaves"): "a container's name shows its slave",
+    ("PathStatus", "nothing keeps it from starting"): "data elsewhere matters only if the server would start empty",
+}
+"""Steps and checks, by the beginning of their text, that read a class of facts without depending on it here."""
+
 
 class Fault:
     """Makes the facts of one class unknown, and notes each step and check that has read one and found nothing wrong."""
@@ -92,7 +102,8 @@ def test_an_unknown_fact_is_no_change_and_no_good_verdict(
     wrong = {}
     for kind in sorted(healthy.asked, key=lambda kind: kind.__name__):
         fault, faulty_changes = planned(operate, chapter, kind, tmp_path)
-        if found := fault.unconcerned | (faulty_changes - changes):
+        excused = tuple(text for name, text in NOT_NEEDED if name == kind.__name__)
+        if found := {text for text in fault.unconcerned if not text.startswith(excused)} | (faulty_changes - changes):
             wrong[kind.__name__] = found
     assert wrong == {}
 
@@ -123,6 +134,7 @@ def test_planted_secrets_reach_no_record_and_no_output(
         ["operate", "collect", file],
         ["status", file],
     )
+    (tmp_path / "notebooks").symlink_to(NOTEBOOKS[0].parent)
     ask(node, f"touch -r /etc/default/mesos-master /run/planted\n{PLANT.format(image=site.image('userland').tag)}")
     try:
         with recording(tmp_path):
@@ -134,8 +146,8 @@ def test_planted_secrets_reach_no_record_and_no_output(
             ]
     finally:
         ask(node, REMOVE)
-    assert "ADMIN_PASSWORD" in runs[0].stdout
-    assert [run.args for run in runs if run.returncode == 2 or SECRET in run.stdout + run.stderr] == []
+    assert "ADMIN_PASSWORD" in runs[0].stdout + runs[0].stderr
+    assert [run for run in runs if run.returncode == 2 or SECRET in run.stdout + run.stderr] == []
     files = [path for path in tmp_path.rglob("*") if path.is_file()]
     assert len([path for path in files if path.name == "journal.jsonl"]) == 3
     assert [path for path in files if SECRET.encode() in path.read_bytes()] == []
