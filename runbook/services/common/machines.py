@@ -62,7 +62,7 @@ class MachineReport:
         addresses = dict.fromkeys(ip for _, ip in interfaces if not is_relative(ip) and ip not in bridges)
         fingerprint = hashlib.sha256(b"".join(file.content or b"" for file in host.existing(_IDENTITY)))
         resolved = _with_canonical_names(host, names)
-        with suppress(FactUnknown):  # nobody asked for this name: it only adds spellings
+        with suppress(FactUnknown):  # this name is optional: it only adds spellings
             resolved = _with_canonical_names(host, [hostname]) | resolved
         return cls(hostname, fingerprint.hexdigest(), tuple(addresses), bridges, resolved)
 

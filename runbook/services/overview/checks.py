@@ -99,7 +99,7 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
 
 
 def _from_each(reports: Sequence[HostReport], read: Callable[[HostReport], T]) -> dict[str, T]:
-    """Return what the checks compare between hosts. A host on which it is unknown is left out: its check says why."""
+    """Return what the checks compare between hosts. Unknown hosts are left out: their checks show the cause."""
 
     def attempt(report: HostReport) -> tuple[str, T] | None:
         try:

@@ -22,7 +22,7 @@ EXCEPTIONS = {
     "services.mesos.reset": "checks each process again before it ends it, and ends those that began meanwhile",
     "services.mysql.scratch": "removes the containers that it has started",
     "services.registry.checks": "an active test restores the tag that it has used",
-    "services.registry.garbage": "checks the container in the script that deletes its files",
+    "services.registry.garbage": "finds the configuration, and checks the container, for the collector's own run",
     "services.registry.steps": "waits for the reload that it has requested",
     "services.syslog.steps": "the text that logrotate runs",
     "services.versions.steps": "keeps units and settings as they were while yum replaces a package",
@@ -33,7 +33,7 @@ EXCEPTIONS = {
     "steps.services": "waits for the process that it starts or stops",
     "steps.yum": "reports what a transaction has changed, and undoes a wrong one",
 }
-"""The modules that look at a host by a script of their own, and why. No plan and no guard reads from one of these."""
+"""The modules that look at a host by a script of their own, and why."""
 
 
 def test_no_further_module_reads_a_host_by_itself() -> None:
