@@ -15,6 +15,9 @@ T = TypeVar("T")
 TIMED_OUT = (124, 137)
 """The exit statuses of timeout(1) after SIGTERM and after SIGKILL."""
 
+ARGUMENT_BYTES = 256 * 1024
+"""An eighth of the usual ARG_MAX (execve(2)): a script may pass on longer or more arguments than it got."""
+
 
 @dataclass(frozen=True)
 class FactBatch:
@@ -56,10 +59,13 @@ Fetcher = Callable[[Sequence[FactBatch]], Mapping[FactBatch, Fetched | Unknown]]
 
 
 def batches_of(facts: Iterable[AnyFact]) -> list[FactBatch]:
-    """Group the facts that share a run, each once."""
+    """Group the facts that share a run, each once. A further run begins after every `ARGUMENT_BYTES`."""
     runs: dict[object, list[AnyFact]] = defaultdict(list)
+    used: dict[object, int] = defaultdict(int)
     for fact in dict.fromkeys(facts):
-        runs[fact if isinstance(fact, SingleFact) else type(fact)].append(fact)
+        kind = fact if isinstance(fact, SingleFact) else type(fact)
+        runs[kind, used[kind] // ARGUMENT_BYTES].append(fact)
+        used[kind] += sum(len(word) + 9 for word in fact.arguments)  # each has a final NUL and a pointer
     return [FactBatch(tuple(members)) for members in runs.values()]
 
 

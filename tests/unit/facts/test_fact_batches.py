@@ -11,11 +11,13 @@ import pytest
 from local_host import LocalHost
 
 from runbook.facts import Found, Missing
-from runbook.facts.fact import AnyFact
+from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import FileDigest, FileText, WrongLabel
+from runbook.facts.host import batches_of
 from runbook.facts.images import InspectedImage
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.units import Unit
+from runbook.remote.engine.fetching import script_of
 from runbook.remote.ssh.shell import Piece, question
 
 Calls = Callable[..., list[str]]
@@ -128,3 +130,14 @@ def test_a_probe_does_not_start_a_stopped_docker(
     program("docker", 'echo "$DOCKER_HOST"')
     frame = host.run(Piece("probe", question("docker info"), short=True))["probe"]
     assert (frame.out, frame.err, frame.status) == (f"{address}\n", "", 0)
+
+
+def test_more_arguments_than_a_program_takes_are_split_into_a_few_runs(host: LocalHost) -> None:
+    absent = [FileText(f"/absent/{number:0200}") for number in range(12_000)]
+    assert sum(len(fact.path) for fact in absent) > 2 << 20  # the usual ARG_MAX
+    batches = batches_of(absent)
+    assert [fact for batch in batches for fact in batch.facts] == absent
+    assert 1 < len(batches) < 30
+    longest = max(batches, key=lambda batch: len(batch.facts))
+    frame = host.run(Piece("fact", script_of(longest), short=True))["fact"]
+    assert set(longest.answers(Fetched(frame.status, frame.out, frame.err)).values()) == {Missing()}
