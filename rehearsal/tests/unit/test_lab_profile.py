@@ -129,6 +129,34 @@ def test_supported_options_run_the_program(run: Run, command: str) -> None:
     assert run(*command.split()) == (0, plain.stdout, plain.stderr)
 
 
+@pytest.mark.parametrize("short", ["ab:c::", "+ab:c::"])
+@pytest.mark.parametrize(
+    ("arguments", "is_usual"),
+    [
+        ("", True),
+        ("-a -b -a -c x", True),
+        ("x --all - --base 'y z' --colour '' -- -b", True),
+        ("-a 5 sh -c 'one\ntwo' --all", True),
+        ("-b", False),
+        ("-z", False),
+        ("-ab x", False),
+        ("--al", False),
+        ("--base=x", False),
+        ("--all,base: x", False),
+        ('"it\'s"', False),
+    ],
+)
+def test_usual_options_are_parsed_as_by_getopt(home: Path, short: str, arguments: str, is_usual: bool) -> None:
+    words, long = shlex.split(arguments), "all,base:,colour::"
+    script = f'. {home}/lib/shim.sh; short={short} long={long}; usual "$@" && printf "%s\\n" "$options"'
+    parsed = subprocess.run(["dash", "-c", script, "sh", *words], capture_output=True, check=False)
+    getopt = subprocess.run(
+        ["getopt", "-s", "sh", "-o", short, "-l", long, "--", *words], capture_output=True, check=False
+    )
+
+    assert (parsed.returncode, parsed.stdout) == ((0, getopt.stdout) if is_usual else (1, b""))
+
+
 def test_sync_ignores_its_arguments(run: Run, add_program: AddProgram) -> None:
     add_program("sync", 'echo "synced $*"')
 

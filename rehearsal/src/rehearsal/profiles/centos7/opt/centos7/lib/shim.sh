@@ -22,11 +22,43 @@ real() {
     refuse 127 "sh: $me: command not found"
 }
 
+# usual ARGUMENT…: set $options as getopt(1) would for $short and $long, without starting a process. It fails for errors
+# and for rare forms: abbreviations, joined letters, `--name=value`, and words with a single quote.
+usual() {
+    options='' rest=''
+    case $* in (*\'*) return 1 ;; esac
+    while [ $# -gt 0 ]; do
+        case $1 in
+        (--) shift && break ;;
+        (--*[!a-z0-9-]*) return 1 ;;
+        (--*) table=,$long, entry=,${1#--} end=, ;;
+        (-[A-Za-z0-9]) table=$short entry=${1#-} end='' ;;
+        (-?*) return 1 ;;
+        (*)
+            case $short in (+*) break ;; esac
+            rest="$rest '$1'"
+            shift
+            continue
+            ;;
+        esac
+        case $table in
+        (*"$entry::$end"*) options="$options $1 ''" ;;
+        (*"$entry:$end"*) [ $# -gt 1 ] && options="$options $1 '$2'" && shift || return 1 ;;
+        (*"$entry$end"*) options="$options $1" ;;
+        (*) return 1 ;;
+        esac
+        shift
+    done
+    options="$options --$rest"
+    for word; do options="$options '$word'"; done
+}
+
 # options SHORT LONG ARGUMENT…: parse the arguments like getopt_long(3) in the old program, into $options, for
 # `eval "set -- $options"`. SHORT and LONG are as in getopt(1). On failure, $options has the message.
 options() {
     short=$1 long=$2
     shift 2
+    ! usual "$@" || return 0
     options=$(/usr/bin/getopt -s sh -n "$me" -o "$short" -l "$long" -- "$@" 2>/dev/null) && return
     options=$(/usr/bin/getopt -Q -n "$me" -o "$short" -l "$long" -- "$@" 2>&1)
     return 1
