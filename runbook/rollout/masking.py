@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import json
 import re
 from collections.abc import Iterator
 
 import nbformat
 from nbformat import NotebookNode
+from nbformat.v4.nbjson import BytesEncoder
 
 from runbook.errors import SecretError
 from runbook.secrets import SecretReference, redact_data, references
@@ -40,13 +42,34 @@ def _texts(data: object) -> Iterator[str]:
 
 def serialize(nb: NotebookNode) -> bytes:
     """Return the notebook as the content of an `.ipynb` file, with secrets in outputs masked. `nb` is not changed."""
-    masked = copy.copy(nb)
-    masked.cells = [copy.copy(cell) for cell in nb.cells]
-    for cell in masked.cells:
-        redact_outputs(cell)
-    text: str = nbformat.v4.writes(masked)  # nbformat.writes would validate all cells again after each cell
-    unindented = re.sub(r"\n +", "\n", text)  # a string of JSON has no line break, so this changes no content
-    return f"{unindented}\n".encode()
+    return NotebookSerializer().serialize(nb)
+
+
+class NotebookSerializer:
+    """Serializes a notebook again and again while it runs. Only cells that changed are masked and formatted anew."""
+
+    def __init__(self) -> None:
+        self._texts: dict[str, str] = {}  # the cells as they are in the file, by their JSON before masking
+
+    def serialize(self, nb: NotebookNode) -> bytes:
+        """Return what the function `serialize` returns, unless a secret was registered since the last call."""
+        keys = [json.dumps(cell, cls=BytesEncoder) for cell in nb.cells]
+        self._texts = {key: self._texts.get(key) or _text_of(cell) for key, cell in zip(keys, nb.cells, strict=True)}
+        cells = ",\n".join(self._texts[key] for key in keys)
+        frame = _formatted(NotebookNode(nb, cells=[]))
+        return (frame.replace('"cells": []', f'"cells": [\n{cells}\n]', 1) + "\n").encode()  # the first key
+
+
+def _text_of(cell: NotebookNode) -> str:
+    masked = copy.copy(cell)
+    redact_outputs(masked)
+    text = _formatted(NotebookNode(cells=[masked], metadata=NotebookNode()))
+    return text[text.index("[") + 1 : text.rindex("]")].strip()
+
+
+def _formatted(nb: NotebookNode) -> str:
+    text: str = nbformat.v4.writes(nb)  # nbformat.writes would also validate it
+    return re.sub(r"\n +", "\n", text)  # a string of JSON has no line break, so this changes no content
 
 
 def redact_outputs(cell: NotebookNode) -> None:

@@ -22,7 +22,7 @@ from runbook.errors import RecordError
 from runbook.output import OUTPUT
 from runbook.records import files, record
 from runbook.rollout.kernels.kernel import NotebookKernel
-from runbook.rollout.masking import redact_outputs, serialize
+from runbook.rollout.masking import NotebookSerializer, redact_outputs
 from runbook.rollout.pulse import Pulse
 from runbook.secrets import redact, redact_data
 
@@ -45,6 +45,7 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
 
     def __init__(self, nb: NotebookNode, **options: Any) -> None:
         super().__init__(nb, **options)
+        self._serializer = NotebookSerializer()
         self._written = False
         self._holding = False
 
@@ -74,6 +75,7 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
                 cell.metadata.papermill["status"] = NOT_RUN
         if "widgets" in self.nb.metadata:
             self.nb.metadata.widgets = nbformat.from_dict(redact_data(self.nb.metadata.widgets))
+        self._serializer = NotebookSerializer()  # masks all cells with the secrets that are known by now
         super().notebook_complete(**options)
 
     def save(self, **options: Any) -> None:
@@ -86,7 +88,7 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
         if "://" in self.output_path or self.output_path == "-":  # a remote store or standard output: left to papermill
             super().save(**options)
             return
-        path, content = Path(self.output_path), serialize(self.nb)
+        path, content = Path(self.output_path), self._serializer.serialize(self.nb)
         if self._written:
             files.replace(path, content)
             return
