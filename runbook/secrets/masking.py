@@ -260,7 +260,7 @@ _RULES: _Rules = (
             ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})""",
     ),
 )
-_TRIGGERS = tuple({word for words, _ in _RULES for word in words})
+_TRIGGERS = tuple({word for words, _ in (*_RULES, *_MESSAGE_RULES) for word in words})
 _PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
 _JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
 _NAME_BEFORE = re.compile(
@@ -330,6 +330,8 @@ def _by_rules(text: str) -> Iterator[str]:
 
 def _block(text: str, rules: _Rules = _RULES) -> str:
     lower = text.lower()
+    if not any(word in lower for word in _TRIGGERS):  # as in most texts
+        return text
     for words, pattern in rules:
         if any(word in lower for word in words):
             text = _compiled(pattern).sub(_without_value, text)
