@@ -9,6 +9,7 @@ from pathlib import Path
 import humanize
 
 from runbook.errors import BackupError
+from runbook.facts import Unknown
 from runbook.findings import Finding, Severity
 from runbook.operations.backup.data.part import DataPart
 from runbook.operations.backup.part import Part
@@ -128,8 +129,11 @@ def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
         yield Finding("", "no host could be rebuilt", error.message, MAKE)
         return
     lacking = rebuildable(backup, hosts)
-    for host, missing in lacking.items():
-        if missing:
+    for host, items in lacking.items():
+        for unknown in (item for item in items if isinstance(item, Unknown)):
+            cause = "it is unknown whether it could be rebuilt"
+            yield Finding(host, cause, unknown.cause, "repair that on the host", Severity.UNKNOWN)
+        if missing := [item for item in items if isinstance(item, str)]:
             hint = f"{MAKE}; keep your own copy of what that run names as not covered"
             evidence = f"{backup.id} lacks {first(missing, 5)}"
             yield Finding(host, "could not be rebuilt", evidence, hint, Severity.WARNING)

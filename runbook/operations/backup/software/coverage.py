@@ -4,26 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from runbook.facts import Unknown
 from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import zookeeper_file
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.inventory import HostSoftware
 from runbook.remote.hosts import Hosts
+from runbook.secrets import mask
 from runbook.store import Backup
 
 
-def rebuildable(backup: Backup, hosts: Hosts) -> dict[str, list[str]]:
+def rebuildable(backup: Backup, hosts: Hosts) -> dict[str, list[str | Unknown]]:
     """Return what a backup lacks of the software that each host has today, by name; nothing if it could be rebuilt.
 
-    Only the manifest is read, so no key is needed. A host that cannot be examined has an item that names the reason.
+    Only the manifest is read, so no key is needed. A host that cannot be examined has an `Unknown` among its items.
     """
     return {name: list(lacking(software, backup.manifest.entries)) for name, software in inventory.ask(hosts).items()}
 
 
-def lacking(software: HostSoftware, entries: Collection[str]) -> Iterator[str]:
+def lacking(software: HostSoftware, entries: Collection[str]) -> Iterator[str | Unknown]:
     """Yield what a host has, and what is not among the entries with these names."""
     if software.failure:
-        yield f"unknown: {software.failure}"
+        yield Unknown(mask(software.failure))
     yield from software.lacks
     files = {package.file: f"package {package}" for package in sorted(software.packages)}
     if software.zookeeper:

@@ -28,6 +28,7 @@ from runbook.errors import (
     ParameterError,
     StepFailed,
 )
+from runbook.facts import Unknown
 from runbook.operations.backup import arguments, restoring, saving
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.parameters import ParameterFiles
@@ -862,6 +863,10 @@ def test_the_daily_check_names_the_hosts_that_could_not_be_rebuilt(
         writer.finish()
     monkeypatch.setattr(backups, "rebuildable", lambda backup, hosts: {"node1": ["the package mesos"], "node2": []})
     assert found() == [("node1", "could not be rebuilt"), ("", "hosts that could be rebuilt")]
+    hung = Unknown("Docker does not answer")
+    monkeypatch.setattr(backups, "rebuildable", lambda backup, hosts: {"node1": [hung], "node2": [hung, "package a"]})
+    unknown = "it is unknown whether it could be rebuilt"
+    assert found() == [("node1", unknown), ("node2", unknown), ("node2", "could not be rebuilt")]
 
 
 # commands

@@ -18,6 +18,7 @@ from saved_software import LIBRARY, SAMPLE, image
 
 from runbook.cli import main
 from runbook.errors import BackupError, HostUnreachable
+from runbook.facts import Unknown
 from runbook.facts.packages import PackageBuild, Providers
 from runbook.facts.system import ProgramPath
 from runbook.operations.backup.selection import BackupSelection
@@ -216,7 +217,7 @@ def test_a_bad_item_comes_from_another_host_or_fails_alone(
 def test_a_host_that_cannot_be_examined_fails_alone(hosts: Hosts, fleet: Fleet, tmp_path: Path) -> None:
     complete, _ = back_up(hosts, tmp_path)
     fleet["node1"].program("rpm", "exit 1")
-    assert rebuildable(complete, hosts) == {"node1": ["unknown: rpm lists no package"], "node2": []}
+    assert rebuildable(complete, hosts) == {"node1": [Unknown("rpm lists no package")], "node2": []}
     assert SoftwarePart(hosts, BackupSelection()).preview() == "1 package, 1 image; cannot examine host node1"
     partial, _ = back_up(hosts, tmp_path / "other")
     assert partial.names() == complete.names()
