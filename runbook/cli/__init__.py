@@ -20,8 +20,8 @@ from runbook.stdio import VISIBLE, robust_output
 
 EXIT_STATUSES: Mapping[str, str] = {
     "0": "no errors, no drift",
-    "1": "a chapter failed; a host is not ready (`check`); a record was modified, or cannot be resumed; the cluster is "
-    "locked or cannot be locked",
+    "1": "a chapter failed; a host is not ready, or that is unknown (`check`); a record was modified, or cannot be "
+    "resumed; the cluster is locked or cannot be locked",
     "2": "parameters or usage refused; nothing was done",
     "3": "`verify` found drift",
     "4": "a chapter died: its kernel was killed or a cell timed out, or the rollout was stopped between two chapters",

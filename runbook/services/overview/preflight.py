@@ -41,8 +41,8 @@ class Preflight:
 
     @property
     def ok(self) -> bool:
-        """Whether there are no problems with files, secrets and hosts; warnings do not count."""
-        return not self.problems and self.fit
+        """Whether every check was evaluated and found no problem with files, secrets or hosts. Warnings pass."""
+        return not self.problems and self.fit and not self.unevaluated
 
     @property
     def fit(self) -> bool:

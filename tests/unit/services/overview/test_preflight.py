@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import io
+import json
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 from container_hosts import with_containers
 from fleet import Fleet
 from model_docker import HUNG, running_docker, silenced
@@ -13,6 +15,7 @@ from model_host import ModelHost
 from model_system import GB, disk, networked, with_system
 from rich.console import Console
 
+from runbook.cli import main
 from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
@@ -132,6 +135,19 @@ def test_a_check_that_was_not_evaluated_is_counted(monkeypatch: pytest.MonkeyPat
     assert result.heading.endswith("0 warnings, 1 check not evaluated")
     monkeypatch.setattr(preflight, "run", lambda site: result)
     assert health.check(SITE).causes == ("ports: unknown",)
+
+
+@pytest.mark.parametrize(("is_hung", "status"), [(False, 0), (True, 1)])
+def test_the_command_fails_if_a_check_was_not_evaluated(
+    is_hung: bool, status: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    result = Preflight("test", (), evaluate(SITE, [report(SITE, silenced(ready()) if is_hung else ready())]))
+    monkeypatch.setattr(preflight, "run", lambda site: result)
+    monkeypatch.setattr(Site, "load", lambda path: SITE)
+    (tmp_path / "site.yml").touch()
+    done = CliRunner().invoke(main, ["check", str(tmp_path / "site.yml"), "--json"])
+    assert (done.exit_code, json.loads(done.stdout)["ok"]) == (status, not is_hung)
+    assert health.check(SITE).status == status
 
 
 @pytest.mark.parametrize(
