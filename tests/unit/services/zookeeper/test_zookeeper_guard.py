@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import socket
 import subprocess
@@ -17,21 +18,24 @@ from model_host import on_models
 from zookeeper_payloads import HADOOP, PID_FILE, ZOO_CFG, running_member, site, site_in
 
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
-from runbook.facts import Unknown
+from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText
 from runbook.facts.processes import Process
 from runbook.remote import checks
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode, Status
 from runbook.remote.presence import Presence
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper import checks as zookeeper_checks
+from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import ServerStats, four_letter_word
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.running import RunningMember, refuse_split
 from runbook.services.zookeeper.steps import identity, service, settings
+from runbook.site import Site
 
 HOSTS = 3
 
@@ -264,3 +268,27 @@ def test_a_member_that_cannot_be_read_is_not_taken_for_stopped(fact: object, mon
         assert (outcome.holds, "Input/output error" in outcome.text) == (False, True)
     with pytest.raises(StepFailed, match="Input/output error"):
         unread.plan(service(site()))
+
+
+@pytest.mark.parametrize("unread", ["node1", "node3"])
+def test_a_member_that_cannot_be_read_stops_the_start_of_the_others(
+    cluster: Cluster, unread: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.configure()
+    read = RunningMember.read
+
+    def failing(parameters: Site, host: HostFacts) -> RunningMember:
+        if host.name == unread:
+            raise FactUnknown("the file system", "Input/output error")
+        return read(parameters, host)
+
+    monkeypatch.setattr(RunningMember, "read", failing)
+    chapter = ZooKeeper(cluster.site, Mode.APPLY)
+    with Hosts.of(cluster.site, mode="apply") as hosts:
+        monkeypatch.setattr(chapter, "hosts", lambda *roles: hosts)
+        monkeypatch.setattr(chapter, "store", lambda name, make: None)
+        with pytest.raises(ApplyFailed, match=f"{unread}.*Input/output error") as refused:
+            inspect.unwrap(ZooKeeper.start)(chapter)
+    statuses = {(result.host == unread, result.status) for result in refused.value.result}
+    assert statuses == {(True, Status.FAILED), (False, Status.SKIPPED)}
+    assert not cluster.calls.exists()
