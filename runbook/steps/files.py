@@ -117,7 +117,7 @@ class _FileStep(Step):
         return (self._file, WrongLabel(self.path))
 
     def present(self, host: HostFacts) -> HostFile | None:
-        """Return the file; None if there is none. Raises StepFailed if the path exists but is not a regular file."""
+        """Return the file, or None. Raises StepFailed if it is not a regular file, or its SELinux label is unknown."""
         present = host.value(self._file)
         if present is not None and present.is_link:
             raise StepFailed(
@@ -126,6 +126,8 @@ class _FileStep(Step):
             )
         if present is not None and present.kind != "file":
             raise StepFailed(f"{self.path} is not a file but {present.kind}", "inspect the host; nothing was changed")
+        if present is not None:  # a replacement could neither keep an unknown label, nor be confirmed afterwards
+            host.value(WrongLabel(self.path))
         return present
 
     def _set(self, host: HostFacts, digest: str, attributes: Differences) -> Change | None:

@@ -12,13 +12,15 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from fleet import Fleet
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from local_host import ME, MY_GROUP, LocalHost, one_line
 from model_host import ModelHost
 
-from runbook.errors import StepFailed
+from runbook.errors import ApplyFailed, StepFailed
 from runbook.remote.engine.step import Step
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
 
@@ -336,6 +338,29 @@ def test_a_file_system_without_labels_is_no_error(
     assert change is not None
     assert host.make(narrower, change).status == 0
     assert host.plan(narrower) is None
+
+
+@pytest.mark.parametrize("kind", [0, 1])
+def test_a_file_whose_label_is_unknown_is_not_replaced(
+    host: LocalHost, tree: Path, program: Program, labels: Callable[[Path], str], kind: int
+) -> None:
+    program("restorecon", "echo 'restorecon: invalid file_contexts' >&2; exit 255")
+    path = tree / "file"
+    path.write_text("old\n")
+    with pytest.raises(StepFailed, match="could not ask SELinux: restorecon: invalid file_contexts"):
+        host.plan(steps_of(path)[kind])
+
+
+def test_a_new_file_whose_label_is_unknown_is_recorded_as_written(fleet: Fleet, tmp_path: Path) -> None:
+    """restorecon cannot be asked about a file before it exists."""
+    fleet["node1"].program("selinuxenabled", ":")
+    fleet["node1"].program("restorecon", "echo 'restorecon: invalid file_contexts' >&2; exit 255")
+    path = tmp_path / "file"
+    with Hosts.of(fleet.site(), mode="apply") as hosts, pytest.raises(ApplyFailed) as failed:
+        hosts.only("node1").apply([File(str(path), "new", **MINE)])
+    (result,) = failed.value.result
+    assert result.summary.startswith("the change was made, but is not confirmed: could not ask SELinux")
+    assert path.read_text() == "new"
 
 
 @contextmanager
