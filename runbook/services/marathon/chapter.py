@@ -37,7 +37,7 @@ from runbook.services.marathon.client import ELECTING, Marathon
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp, ScaledApp
 from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
 from runbook.services.marathon.own_apps import NAMED, undeclared
-from runbook.services.marathon.recovery import CrashDrill, HostLosses, as_reviewed
+from runbook.services.marathon.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.flags import MASTER
@@ -333,6 +333,7 @@ class MarathonChapter(ChapterWithApps):
         if not self.hosts().targets.include(drill.host):
             return self._skipped(name, f"{drill.host}: {NOT_SELECTED}")
         pid = drill.kill(self.hosts())
+        emit(event="note", text=f"the drill killed the task {drill.task['id']} on {drill.host}; {NOT_COUNTED}")
         claim = f"a task of {app_id(name)} that crashes comes back"
         with Marathon.of(self.site) as marathon:
             return self.check(claim, lambda: drill.replaced(marathon.app(name), pid), deadline=120.0)

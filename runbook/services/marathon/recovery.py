@@ -45,6 +45,8 @@ from runbook.wording import plural
 
 KILL = "kill-task"
 """The gate before the processes of a task are killed."""
+NOT_COUNTED = "a drill is not counted among the changes"
+"""Ends the note about a kill: the outcome of a run that only drills is `ok`, with 0 changes."""
 
 
 def as_reviewed(approval: Approval, request: GateRequest, before_deployment: GateRequest) -> GateRequest:

@@ -13,6 +13,7 @@ from functools import partial
 import pandas as pd
 
 from runbook.errors import RunbookError
+from runbook.events import emit
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
 from runbook.remote.gates.request import GateRequest
@@ -25,7 +26,7 @@ from runbook.services.common.sections import skipped
 from runbook.services.marathon.app_data import AppTransition
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.recovery import KILL, as_reviewed
+from runbook.services.marathon.recovery import KILL, NOT_COUNTED, as_reviewed
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
 from runbook.services.mysql.client import Account
@@ -106,6 +107,8 @@ class DurabilityTest:
         output = self.hosts.only(place.host).run(f"docker kill {quote(container.id)}")[place.host]
         if output.error is not None:
             event += f" (unknown whether it was executed: {output.error.message})"
+        if output.ok or output.error is not None:
+            emit(event="note", text=f"the drill sent {event}; {NOT_COUNTED}")
 
         def probe() -> CheckOutcome:
             if output.error is None and not output.ok:

@@ -19,6 +19,7 @@ from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import ApplyResult
 from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.recovery import CrashDrill
 
 Json = dict[str, Any]
 HELLO = {"id": "hello", "cmd": "nc -l $PORT", "cpus": 0.1, "mem": 16, "instances": 1}
@@ -154,6 +155,19 @@ def test_a_refused_gate_skips_the_drill_and_the_chapter_continues(opened: Opener
     opened.fake.apps["/hello"]["tasks"] = []
     assert skipped(chapter.crash()) == "no task of the app is running"
     assert chapter.finish().outcome is Outcome.SKIPPED
+
+
+def test_the_kill_is_noted_even_if_its_check_has_no_result(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
+    def interrupted(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    opened.fake.put(HELLO)
+    monkeypatch.setattr(CrashDrill, "kill", lambda drill, hosts: 4711)
+    monkeypatch.setattr(CrashDrill, "replaced", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        opened("apply", yes=True).crash()
+    notes = [event["text"] for event in opened.recorded("note")]
+    assert "the drill killed the task hello.0 on node1; a drill is not counted among the changes" in notes
 
 
 def test_without_marathon_a_plan_evaluates_no_check_and_apply_fails(opened: Opener) -> None:
