@@ -412,7 +412,7 @@ RULES: tuple[Rule, ...] = (
     ),
     Rule(
         "docker inspect of several",
-        "before 17.05, it stops at the first missing object: use inspect_each",
+        "before 17.05, it stops at the first missing object: inspect each by itself",
         "moby v1.11.1, api/client/inspect.go, inspectElements",
         _called("docker", _inspects_several),
     ),

@@ -111,30 +111,22 @@ class Workload:
 AWAITED = state_path("docker-restart")
 """The file on a host that lists the containers which ran before a restart of Docker, until they are back."""
 
-# Given several containers, a client before 17.05 stops at the first missing one (1.11: api/client/inspect.go).
-_INSPECT_EACH = """\
-inspect_each() {
-  format=$1; shift
-  [ $# -gt 0 ] || return 0
-  if all=$(docker inspect --type container -f "$format" "$@" 2>/dev/null); then printf '%s\\n' "$all"; return 0; fi
-  for id; do docker inspect --type container -f "$format" "$id" 2>/dev/null; done
-  return 0
-}
-"""
-
 # Lines are appended: a second restart must not forget what the first one lost. A container that was crashing already
-# is not awaited. The template functions `split` and `slice` are newer than Docker 1.11.
+# is not awaited. The template functions `split` and `slice` are newer than Docker 1.11. Given several containers, a
+# client before 17.05 stops at the first missing one (1.11: api/client/inspect.go).
 REMEMBER = (
-    _INSPECT_EACH
-    + f"""\
+    f"""\
 if command -v docker >/dev/null 2>&1 && systemctl is-active --quiet docker; then
   mkdir -p {state_path()} || exit 1
 """
     + """\
   if ids=$(timeout 30 docker ps -q --no-trunc 2>/dev/null); then
-    inspect_each '{{if not .State.Restarting}}{{.Name}} {{.HostConfig.RestartPolicy.Name}} {{.Config.Image}}\
+    for id in $ids; do
+      docker inspect --type container -f '{{if not .State.Restarting}}\
+{{.Name}} {{.HostConfig.RestartPolicy.Name}} {{.Config.Image}}\
 {{range .Config.Env}}{{if eq (printf "%.14s" .) "MESOS_TASK_ID="}} {{.}}{{end}}\
-{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}} {{.}}{{end}}{{end}}{{end}}' $ids
+{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}} {{.}}{{end}}{{end}}{{end}}' "$id" 2>/dev/null || :
+    done
   else
     echo unknown
 """
