@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -21,7 +22,9 @@ from runbook.facts.files import PathStatus
 from runbook.operations.adopt import containers
 from runbook.remote.engine.step import ProbedState
 from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.shell import quote
 from runbook.services.registry import garbage, steps
+from runbook.services.registry.garbage import RunGarbageCollector
 from runbook.services.registry.location import CONFIG, LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, config_path
 from runbook.steps.container_host import starting_units
 
@@ -64,8 +67,17 @@ def state(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha25
         ("OTHER=/a.yml", ["-c", "exec registry /c.yaml"], "/c.yaml"),
     ],
 )
-def test_an_argument_or_a_variable_names_the_configuration(environment: str, arguments: list[str], path: str) -> None:
+def test_an_argument_or_a_variable_names_the_configuration(
+    environment: str, arguments: list[str], path: str, host: LocalHost, program: Callable[[str, str], None]
+) -> None:
     assert config_path(container(USUAL, environment) | {"Args": arguments}) == path
+    inspected = quote("\n".join([environment, *arguments]))
+    program(
+        "docker", f'case $1 in (inspect) echo {inspected};; (*) for last; do :; done; echo " eligible $last";; esac'
+    )
+    assert host.probe(RunGarbageCollector("registry")).split() == ["eligible", path], (
+        "the collector reads the same file"
+    )
 
 
 @pytest.mark.parametrize(
