@@ -1,4 +1,4 @@
-"""What large files and directories contain, without fetching them. Sources: head(1), grep(1), du(1)."""
+"""What large files and directories contain, without fetching them. Sources: head(1), grep(1)."""
 
 from __future__ import annotations
 
@@ -63,17 +63,3 @@ class FilesContaining(SingleFact[tuple[str, ...]]):
         if not is_whole or not all(path.startswith(self.directory) for path in paths):
             return fetched.failure(self.program)
         return paths
-
-
-@dataclass(frozen=True)
-class DiskUsage(SingleFact[int]):
-    """The bytes that a directory takes on its disk."""
-
-    path: str
-
-    program = "du"
-    script = 'exec du -sk -- "$1"'
-    seconds = 600
-
-    def read(self, fetched: Fetched) -> int:
-        return int(fetched.out.split()[0]) * 1024

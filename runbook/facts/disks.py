@@ -39,21 +39,27 @@ exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "${path:-/}
 
 
 @dataclass(frozen=True)
-class QuickUsage(SingleFact[int]):
-    """The bytes that a directory takes on its own file system, if they can be counted within seconds."""
+class DiskUsage(SingleFact[int]):
+    """The bytes that a directory takes on its own file system."""
 
     path: str
 
     program = "du"
     script = '[ -d "$1" ] || { echo none; exit; }\nexec du -skx -- "$1"'
     statuses = (0, 1)  # files may be removed meanwhile
-    seconds = 20
+    seconds = 600
 
     def read(self, fetched: Fetched) -> int | Missing:
         if fetched.out.strip() == "none":
             return Missing()
         kilobytes, _ = fetched.out.split("\t", 1)
         return int(kilobytes) * 1024
+
+
+class QuickUsage(DiskUsage):
+    """The same, if they can be counted within seconds."""
+
+    seconds = 20
 
 
 @dataclass(frozen=True)

@@ -11,8 +11,16 @@ from runbook.facts.host import HostFacts
 
 
 @dataclass(frozen=True)
-class NameAddresses(SingleFact[tuple[str, ...]]):
-    """The IPv4 addresses of a name. Missing if the resolver has none."""
+class ResolvedName:
+    """The IPv4 addresses of a name, and the name for which it is an alias, if the resolver gives one."""
+
+    addresses: tuple[str, ...]
+    canonical: str = ""
+
+
+@dataclass(frozen=True)
+class NameAddresses(SingleFact[ResolvedName]):
+    """What a name resolves to. Missing if the resolver has no address."""
 
     name: str
 
@@ -20,26 +28,14 @@ class NameAddresses(SingleFact[tuple[str, ...]]):
     script = 'exec getent ahostsv4 "$1"'
     statuses = (0, 2)
 
-    def read(self, fetched: Fetched) -> tuple[str, ...] | Missing:
+    def read(self, fetched: Fetched) -> ResolvedName | Missing:
         if fetched.status and not fetched.err:
             return Missing()
-        addresses = re.findall(r"(?m)^([0-9.]+) +STREAM\b", fetched.out)
-        if not addresses:
+        lines = re.findall(r"(?m)^([0-9.]+) +STREAM\b *(\S*)", fetched.out)
+        if not lines:
             raise ValueError("no address is listed")
-        return tuple(dict.fromkeys(addresses))
-
-
-@dataclass(frozen=True)
-class CanonicalName(SingleFact[str]):
-    """The name for which a name that resolves is an alias. Missing if the resolver gives none."""
-
-    name: str
-
-    program = NameAddresses.program
-    script = NameAddresses.script
-
-    def read(self, fetched: Fetched) -> str | Missing:
-        return re.findall(r"(?m)^[0-9.]+ +STREAM *(\S*)", fetched.out)[0] or Missing()
+        addresses, names = zip(*lines, strict=True)
+        return ResolvedName(tuple(dict.fromkeys(addresses)), names[0])
 
 
 class Interfaces(SingleFact[tuple[tuple[str, str], ...]]):
@@ -55,11 +51,14 @@ class Interfaces(SingleFact[tuple[tuple[str, str], ...]]):
         return tuple(pairs)
 
 
-def resolved_names(host: HostFacts, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+def resolved_names(host: HostFacts, names: Iterable[str], *, canonical: bool = False) -> dict[str, tuple[str, ...]]:
     """Return the addresses of those words that are host names, in lower case without a final dot.
 
-    Raises FactUnknown.
+    With `canonical`, the names for which they are aliases are included. Raises FactUnknown.
     """
     valid = [name for name in names if re.fullmatch(r"\w[\w.-]*", name) and not re.fullmatch("[0-9.]+", name)]
     host.load(map(NameAddresses, valid))
-    return {name.lower().removesuffix("."): host.value(NameAddresses(name)) or () for name in valid}
+    answers = {name: host.value(NameAddresses(name)) or ResolvedName(()) for name in valid}
+    if canonical:
+        answers = {answer.canonical: answer for answer in answers.values() if answer.canonical} | answers
+    return {name.lower().removesuffix("."): answer.addresses for name, answer in answers.items()}

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Self
 
-from runbook.facts.fact import Fetched, Missing, SingleFact, Unknown
+from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.files import FileText, text_of
 from runbook.facts.host import HostFacts
 
@@ -116,39 +117,25 @@ echo "$now $uptime"; exec getconf CLK_TCK"""
 
 
 @dataclass(frozen=True)
-class ProgramPath(SingleFact[str]):
+class ProgramPath(Fact[str]):
     """The path at which the shell finds a program."""
 
     name: str
 
     program = "sh"
-    script = 'command -v "$1" || echo none'
+    script = 'for name; do command -v "$name" || echo none; done'
 
-    def read(self, fetched: Fetched) -> str | Missing:
-        (path,) = fetched.out.splitlines()
-        if path == "none":
-            return Missing()
-        if not path.endswith(self.name):
-            raise ValueError("it is not the path of the program")
-        return path
-
-
-@dataclass(frozen=True)
-class Programs(SingleFact[frozenset[str]]):
-    """Those of some programs that the shell finds."""
-
-    names: tuple[str, ...]
-
-    program = "sh"
-    script = 'for name; do if command -v "$name" >/dev/null; then echo yes; else echo no; fi; done'
-
-    @property
-    def arguments(self) -> Sequence[str]:
-        return self.names
-
-    def read(self, fetched: Fetched) -> frozenset[str]:
-        answers = zip(self.names, fetched.out.split(), strict=True)
-        return frozenset(name for name, answer in answers if _YES[answer])
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        answers: dict[Self, FactAnswer[str]] = {}
+        for fact, path in zip(asked, fetched.out.splitlines(), strict=True):
+            if path == "none":
+                answers[fact] = Missing()
+            elif path.endswith(fact.name):
+                answers[fact] = Found(path)
+            else:
+                raise ValueError("it is not the path of the program")
+        return answers
 
 
 @dataclass(frozen=True)

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from model_host import ModelHost
 
 from runbook.facts.disks import Disk, DiskSpace, QuickUsage, XfsHasFileTypes
-from runbook.facts.names import CanonicalName, Interfaces, NameAddresses
+from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
 from runbook.facts.processes import WorkingDirectories
-from runbook.facts.system import Capacity, HostCapacity, LoadableModule, Programs, ProgramVersion
+from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ProgramVersion
 from runbook.facts.units import FailedUnits, SystemState
 
 GB = 1 << 30
@@ -24,8 +24,8 @@ def disk(available: float, mount: str = "/", kind: str = "xfs") -> DiskSpace:
 def networked(host: ModelHost, *addresses: str, names: Mapping[str, str] | None = None) -> ModelHost:
     """Give a host these addresses, besides the loopback and Docker's bridge. `names`: what it resolves."""
     interfaces = (("lo", "127.0.0.1"), *(("eth0", address) for address in addresses), ("docker0", "172.17.0.1"))
-    resolved = {name: (address,) for name, address in (names or {}).items()}
-    host.given |= {Interfaces: interfaces, NameAddresses: lambda fact: resolved.get(fact.name), CanonicalName: None}
+    resolved = {name: ResolvedName((address,)) for name, address in (names or {}).items()}
+    host.given |= {Interfaces: interfaces, NameAddresses: lambda fact: resolved.get(fact.name)}
     return host
 
 
@@ -35,7 +35,7 @@ def with_system(host: ModelHost, *addresses: str, names: Mapping[str, str] | Non
         Capacity: HostCapacity(8, 32 * GB),
         SystemState: "running",
         FailedUnits: (),
-        Programs: lambda fact: frozenset(fact.names),
+        ProgramPath: lambda fact: f"/usr/bin/{fact.name}",
         ProgramVersion: None,
         Disk: disk(100 * GB),
         QuickUsage: None,

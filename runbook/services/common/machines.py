@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.files import FileText
-from runbook.facts.names import CanonicalName, Interfaces, resolved_names
+from runbook.facts.names import Interfaces, resolved_names
 from runbook.facts.system import BOOT_ID, Uname
 
 _HOST_KEYS = (FileText(f"/etc/ssh/ssh_host_{kind}_key.pub") for kind in ("rsa", "ecdsa", "ed25519"))
@@ -93,9 +93,7 @@ class MachineReport:
 
 
 def _with_canonical_names(host: HostFacts, names: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    resolved = {name: ips for name, ips in resolved_names(host, names).items() if ips}
-    host.load(map(CanonicalName, resolved))
-    return {normal(host.value(CanonicalName(name)) or name): ips for name, ips in resolved.items()} | resolved
+    return {name: ips for name, ips in resolved_names(host, names, canonical=True).items() if ips}
 
 
 def owners(claims: Iterable[tuple[str, str]]) -> dict[str, str]:

@@ -41,7 +41,6 @@ from runbook.services.overview.host_report import (
     DOCKER_ROOT,
     FILE_SYSTEMS,
     FIREWALLD,
-    PROGRAMS,
     TOOLS,
     HostReport,
     docker_rivals,
@@ -236,18 +235,18 @@ def _disk(site: Site, report: HostReport) -> Finding:
 
 
 def _tools(site: Site, report: HostReport) -> Finding:
-    installed, roles = report.facts.need(PROGRAMS), report.host.roles
+    roles = report.host.roles
     required = dict.fromkeys((*TOOLS, *(tool for role in roles for tool in ROLES[role].tools)))
-    missing = [tool for tool in required if tool not in installed and tool != "java"]
+    missing = [tool for tool in required if not report.has(tool) and tool != "java"]
     if missing:
         names = ", ".join(missing)
         return report.problem(f"no {names}", f"missing: {names}", "install the missing programs")
     if "zookeeper" in roles and (finding := _zookeeper(site, report)):
         return finding
-    if "ss" not in installed:
+    if not report.has("ss"):
         evidence = "without ss the owner of a port cannot be determined"
         return report.warning("no ss", evidence, "install iproute (ss)")
-    if "java" in required and "java" not in installed and not saved.java(site):
+    if "java" in required and not report.has("java") and not saved.java(site):
         evidence = "java is not in PATH: ZooKeeper and Marathon need it there, or JAVA_HOME in their settings"
         return report.warning("no java", evidence, "check that both find Java")
     return report.ok("complete")

@@ -13,7 +13,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import NAME_FACTS, OS_RELEASE, Capacity, Programs, ReaderId
+from runbook.facts.system import NAME_FACTS, OS_RELEASE, Capacity, ProgramPath, ReaderId
 from runbook.facts.units import SystemState, Unit
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
@@ -32,7 +32,6 @@ TOOLS = (
     *("sort", "stat", "sync", "tail", "timeout", "tr", "xargs"),
 )
 """The programs that the scripts of steps and checks call."""
-PROGRAMS = Programs((*TOOLS, "rpm", "yum", "ss", "java", "docker"))
 FIREWALLD = Unit("firewalld")
 FILE_SYSTEMS = FileText("/proc/filesystems")
 (DOCKER_ROOT,) = ROLES["docker"].disk
@@ -65,8 +64,8 @@ class HostReport:
         return MachineReport.read(self.facts, [self.host.address])
 
     def has(self, program: str) -> bool:
-        """Return whether one of `PROGRAMS` is installed. Raises FactUnknown."""
-        return program in self.facts.need(PROGRAMS)
+        """Return whether a program is installed. Raises FactUnknown."""
+        return self.facts.value(ProgramPath(program)) is not None
 
     def disks(self, site: Site) -> dict[str, DiskSpace]:
         """Return the file system of each directory that needs space. Raises FactUnknown."""
@@ -151,7 +150,8 @@ def has_zookeeper(site: Site, host: HostFacts) -> bool:
 
 
 def _usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
-    yield from (ReaderId(), OS_RELEASE, Capacity(), SystemState(), FIREWALLD, PROGRAMS, ListeningSockets())
+    yield from (ReaderId(), OS_RELEASE, Capacity(), SystemState(), FIREWALLD, ListeningSockets())
+    yield from map(ProgramPath, (*TOOLS, "rpm", "yum", "ss", "java", "docker"))
     yield from (*MACHINE_FACTS, *NAME_FACTS, *map(Disk, required_space(site, host)))
     if "zookeeper" in host.roles:
         yield from (zookeeper_script(site), FileText(f"{site.zookeeper.conf_dir}/zookeeper-env.sh"))

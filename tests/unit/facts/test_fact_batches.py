@@ -16,6 +16,7 @@ from runbook.facts.files import FileDigest, FileText, WrongLabel
 from runbook.facts.host import batches_of
 from runbook.facts.images import InspectedImage
 from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import ProgramPath
 from runbook.facts.units import Unit
 from runbook.remote.engine.fetching import script_of
 from runbook.remote.ssh.shell import Piece, question
@@ -105,6 +106,13 @@ def test_a_wrong_label_is_reported_for_its_file(
     assert calls(labels, selinuxenabled=":", restorecon=RESTORECON).count("restorecon") == count
     wrong = [("system_u:object_r:tmp_t:s0", "system_u:object_r:etc_t:s0")]
     assert host.facts().existing(labels) == (wrong if name == "wrong" else [])
+
+
+def test_programs_are_found_in_one_run(calls: Calls, host: LocalHost) -> None:
+    paths = [*map(ProgramPath, ("cat", "no-such-program", "find"))]
+    calls(paths)
+    assert len(batches_of(paths)) == 1
+    assert host.facts().existing(paths) == [shutil.which("cat"), shutil.which("find")]
 
 
 def test_packages_cost_one_rpm(calls: Calls) -> None:

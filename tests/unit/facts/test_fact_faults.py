@@ -17,8 +17,8 @@ from runbook.errors import ApplyFailed
 from runbook.facts import Fact, FactUnknown, Found, Unknown
 from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
 from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer, RunningContainers
-from runbook.facts.contents import DiskUsage, FilesContaining, FileStart
-from runbook.facts.disks import Disk, QuickUsage, XfsHasFileTypes
+from runbook.facts.contents import FilesContaining, FileStart
+from runbook.facts.disks import Disk, DiskUsage, QuickUsage, XfsHasFileTypes
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import (
@@ -37,7 +37,7 @@ from runbook.facts.files import (
 from runbook.facts.images import InspectedImage, ListedImages
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.logs import JournalLines, JournalMatches, LogEnd, MatchingLines
-from runbook.facts.names import CanonicalName, Interfaces, NameAddresses
+from runbook.facts.names import Interfaces, NameAddresses
 from runbook.facts.packages import (
     ChangedFiles,
     InstalledPackage,
@@ -55,7 +55,6 @@ from runbook.facts.system import (
     HelpText,
     LoadableModule,
     ProgramPath,
-    Programs,
     ProgramVersion,
     ReaderId,
     Uname,
@@ -70,7 +69,6 @@ from runbook.services.common.daemon.steps import BlockUnitStart
 FIND = ("find", "grep", "base64")
 PROGRAMS = {
     AllContainers(): ("docker",),
-    CanonicalName("localhost"): ("getent",),
     Capacity(): ("getconf", "grep"),
     ChangedFiles("mesos"): ("rpm",),
     Clock(): ("date", "getconf"),
@@ -116,7 +114,6 @@ PROGRAMS = {
     Process(os.getpid()): FIND,
     Processes(): ("grep", "base64"),
     ProgramPath("nc"): ("sh",),
-    Programs(("nc",)): ("sh",),
     ProgramVersion("mesos-slave"): ("mesos-slave",),
     ProvidedVersions("java"): ("rpm",),
     Providers(("java",)): ("rpm",),

@@ -12,23 +12,28 @@ from runbook.facts.disks import QuickUsage, XfsHasFileTypes
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.host import FactBatch
 from runbook.facts.listeners import ListeningSockets, listeners
-from runbook.facts.names import CanonicalName, Interfaces
+from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
 from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.facts.processes import Process, WorkingDirectories
-from runbook.facts.system import LoadableModule, Programs, SystemName, Uname, loopback_names
+from runbook.facts.system import LoadableModule, ProgramPath, SystemName, Uname, loopback_names
 from runbook.facts.units import FailedUnits, SystemState
 
 FAILED = "UNIT LOAD ACTIVE SUB DESCRIPTION\n● kdump.service loaded failed failed Crash\n\n1 loaded units listed.\n"
+ALIAS = "192.0.2.1   STREAM a.example\n192.0.2.1   DGRAM\n"
 CASES = [
     (Uname(), Fetched(0, "a.b 3.10.0 x86_64\n"), SystemName("a.b", "3.10.0")),
-    (Programs(("awk", "ss")), Fetched(0, "yes\nno\n"), {"awk"}),
+    (ProgramPath("awk"), Fetched(0, "/usr/bin/awk\n"), "/usr/bin/awk"),
     (LoadableModule("overlay"), Fetched(0, "no\n"), False),
     (QuickUsage("/var/log"), Fetched(1, "12\t/var/log\n", "du: cannot access 'x'"), 12 * 1024),
     (XfsHasFileTypes("/"), Fetched(0, "naming   =version 2   bsize=4096   ascii-ci=0 ftype=0\n"), False),
     (SystemState(), Fetched(1, "degraded\n"), "degraded"),
     (FailedUnits(), Fetched(0, FAILED), ("kdump.service",)),
     (WorkingDirectories(), Fetched(0, "/\n/tmp/a b\nend\n"), ("/", "/tmp/a b")),
-    (CanonicalName("a"), Fetched(0, "192.0.2.1   STREAM a.example\n192.0.2.1   DGRAM\n"), "a.example"),
+    (
+        NameAddresses("a"),
+        Fetched(0, ALIAS),
+        ResolvedName(("192.0.2.1",), "a.example"),
+    ),
     (Interfaces(), Fetched(0, "2: eth0    inet 192.0.2.1/24 brd 192.0.2.255\n"), (("eth0", "192.0.2.1"),)),
     (RpmFile("/m.rpm"), Fetched(0, "package marathon 1.1.1-1\n"), PackageVersion("marathon", "1.1.1-1")),
 ]

@@ -15,7 +15,7 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import BackupError, HostUnreachable, StepFailed
-from runbook.facts.contents import DiskUsage
+from runbook.facts.disks import DiskUsage
 from runbook.operations.backup.data.directory import AppDirectory, DirectoryState, objection_to
 from runbook.operations.backup.data.saving import DataSurvey
 from runbook.operations.backup.data.summary import TreeSummary

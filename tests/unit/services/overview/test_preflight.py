@@ -30,7 +30,7 @@ from runbook.facts.disks import Disk, XfsHasFileTypes
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import Capacity, HostCapacity, LoadableModule, Programs, ReaderId
+from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ReaderId
 from runbook.facts.units import FailedUnits, SystemState
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.findings import Finding, Severity
@@ -69,7 +69,7 @@ def ready(*packages: str, without: str = "", given: dict[object, object] | None 
     )
     for package in filter(None, packages or ["docker-engine"]):
         host.install(package, "1.11.1-1.el7.centos")
-    host.given[Programs] = lambda fact: frozenset(fact.names) - {without}
+    host.given[ProgramPath(without)] = None
     host.given |= {OfferedPackage: Offer("1.11.1-1.el7.centos"), **(given or {})}
     return host
 
