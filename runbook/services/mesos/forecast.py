@@ -179,7 +179,7 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     """
     leader = Registrations.ask(site).state
     live = {} if leader is None else live_tasks(leader)
-    tasks = _described(live)
+    tasks = {slave_id: tuple(map(str, on_slave)) for slave_id, on_slave in live.items()}
     members = {host.name: host for host in hosts}
 
     def foresee(facts: HostFacts) -> Forecast:
@@ -224,15 +224,6 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
     return {host.name: answer for host, answer in zip(hosts, states, strict=True) if answer is not None}
 
 
-def running_tasks(leader: State) -> dict[str, tuple[str, ...]]:
-    """Return a description of each task that has not ended, grouped by slave id. `leader`: the state of the leader."""
-    return _described(live_tasks(leader))
-
-
-def _described(live: Mapping[str, Sequence[SlaveTask]]) -> dict[str, tuple[str, ...]]:
-    return {slave_id: tuple(map(str, tasks)) for slave_id, tasks in live.items()}
-
-
 def _service(site: Site, host: HostParameters) -> Step:
     return daemon(site, SLAVE, slave_settings(site, host, docker=True))
 
@@ -247,7 +238,7 @@ def forecast_host(
     """Return the forecast for the slave of one host.
 
     `facts`: a reading of the host. `state`: the state that the slave reports; None if it does not
-    answer. `tasks`: the tasks on each slave, by slave id (`running_tasks`); None if no master leads.
+    answer. `tasks`: the descriptions of the tasks on each slave, by slave id; None if no master leads.
     """
     flags = None
     try:

@@ -163,8 +163,6 @@ TRANSIENT_ERRORS = select(
     KNOWN, FailureKey.REGISTRY_REFUSES, FailureKey.REGISTRY_UNREACHABLE, FailureKey.REGISTRY_STORAGE
 )
 """The known errors that may disappear without intervention."""
-TRANSIENT = frozenset(error.name for error in TRANSIENT_ERRORS)
-"""Their names, for display."""
 
 NO_SUCH_IMAGE = re.compile(
     r"not found|manifest unknown|name unknown|does not exist or no pull access|repository name not known"

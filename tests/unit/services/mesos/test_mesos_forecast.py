@@ -19,7 +19,8 @@ from runbook.facts.processes import Environments
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.diagnose import DESTROYED
 from runbook.services.mesos.flags import SLAVE, slave_flags
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecast_host, running_tasks, table
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecast_host, table
+from runbook.services.mesos.slave_tasks import live_tasks
 from runbook.site import Site
 
 SITE = site()
@@ -61,7 +62,7 @@ def slave_host(
 
 
 def forecast(parameters: Site, host: MesosHost, state: Any = None, leader: Any = LEADER) -> Forecast:
-    tasks = None if leader is None else running_tasks(leader)
+    tasks = None if leader is None else {slave: tuple(map(str, live)) for slave, live in live_tasks(leader).items()}
     return forecast_host(parameters, parameters.hosts[0], host.facts(), state, tasks)
 
 

@@ -31,7 +31,7 @@ from runbook.services.mesos import guards, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, catching_up
 from runbook.services.mesos.diagnose import KNOWN
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, running_tasks
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast
 from runbook.services.mesos.reset import EndLeftoverTasks, latest_path
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.slave_tasks import live_tasks
@@ -251,9 +251,8 @@ LEADER = payload("nine-chapters/leader_state.json")
 ((SLAVE_ID, MYSQL),) = [
     (slave_id, task) for slave_id, tasks in live_tasks(LEADER).items() for task in tasks if task.id.startswith("mysql")
 ]
-RESTARTING = Forecast(
-    "node1", SLAVE_ID, known_from="the slave", tasks=running_tasks(LEADER)[SLAVE_ID], live=live_tasks(LEADER)[SLAVE_ID]
-)
+LIVE = live_tasks(LEADER)[SLAVE_ID]
+RESTARTING = Forecast("node1", SLAVE_ID, known_from="the slave", tasks=tuple(map(str, LIVE)), live=LIVE)
 PORTS = (Incompatibility("port", "1", "2"),)
 DESTRUCTION = text("operations/slave-restart-destroys-docker-task.log")
 
@@ -263,7 +262,7 @@ def test_a_task_is_listed_with_its_data() -> None:
 
 
 def test_tasks_of_a_slave_that_the_leader_does_not_list_are_unknown() -> None:
-    assert running_tasks({"slaves": [{"id": "idle"}], "frameworks": []}) == {"idle": ()}
+    assert live_tasks({"slaves": [{"id": "idle"}], "frameworks": []}) == {"idle": ()}
 
 
 class Rollout:

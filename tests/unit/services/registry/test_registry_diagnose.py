@@ -77,7 +77,7 @@ def test_errors_of_docker_are_explained(output: str, name: str, hint: str) -> No
 
 
 def test_transient_errors_are_known_errors() -> None:
-    assert {failure.name for failure in diagnose.KNOWN} >= diagnose.TRANSIENT
+    assert {failure.name for failure in diagnose.KNOWN} >= {failure.name for failure in diagnose.TRANSIENT_ERRORS}
 
 
 def test_an_unknown_error_is_shown_unchanged() -> None:
