@@ -32,6 +32,7 @@ from runbook.chapter import Chapter
 from runbook.facts import Fact
 from runbook.facts.host import FactBatch
 from runbook.facts.packages import ProvidedVersions, Providers
+from runbook.facts.processes import ProcessDetails
 from runbook.facts.system import ReaderId
 from runbook.hashing import sha256
 from runbook.operations.backup import configuration as backup_configuration
@@ -525,7 +526,8 @@ def collected() -> dict[str, str]:
         Piece("probe", question("docker ps"), short=True),
     ]
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
-    made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), 20000)
+    member = ProcessDetails(7, arguments=("java", "-cp", "zookeeper.jar"), program="/usr/bin/java")
+    made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), member, 20000)
     made["input of a script"] = KEEP_INPUT + TAKE_INPUT
     with patch("runbook.steps.images.archived", return_value={"a:1": ID, "b:1": ID}):
         image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)

@@ -10,18 +10,22 @@ import random
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from functools import partial
+from itertools import pairwise
 
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
+from runbook.facts.processes import ProcessDetails
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.routed_kazoo import KazooClient
+from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import serving
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT, LOG, digests_of
 from runbook.services.zookeeper import process
+from runbook.services.zookeeper.member import HostMember
 from runbook.site import HostParameters, Site
 
 PORTS = range(20_000, 30_000)
@@ -32,13 +36,9 @@ START = 120.0
 # It runs as the member's user, who chose the program and the classes. `exec` keeps the process id, so that the trap
 # ends the server and not only runuser.
 _SERVER = r"""
-member=$(member_processes | head -n 1)
-[ -n "$member" ] || {{ echo "its member of ZooKeeper does not run" >&2; exit 1; }}
+owner={owner}
 listens() {{ ss -ltn | grep -q ':{port} '; }}
 ! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}
-owner=$(stat -c %U "/proc/$member"); program=$(readlink "/proc/$member/exe")
-classes=$(tr '\0' '\n' < "/proc/$member/cmdline" | sed -n -e '/^-cp$/{{n;p;}}' -e '/^-classpath$/{{n;p;}}')
-limit=$(tr '\0' '\n' < "/proc/$member/cmdline" | grep '^-Djute[.]maxbuffer=' | tail -n 1)
 scratch=$(mktemp -d "${{TMPDIR:-/var/tmp}}/runbook-proof.XXXXXX") || exit 1
 end() {{ as_user "$owner" sh -c 'kill -9 "$(cat "$1/pid")"' sh "$scratch" 2>/dev/null; wait; rm -rf "$scratch"; }}
 trap end EXIT
@@ -46,8 +46,8 @@ trap 'exit 1' HUP INT PIPE TERM
 printf '%s\n' "dataDir=$scratch" clientPort={port} clientPortAddress=127.0.0.1 tickTime=2000 > "$scratch/scratch.cfg"
 chown "$owner" "$scratch"
 as_user "$owner" sh -c 'cd "$1" && echo $$ > pid && shift && exec "$@" > output 2>&1' sh "$scratch" \
-  "${{program% (deleted)}}" -cp "$classes" -Dzookeeper.admin.enableServer=false -Dzookeeper.forceSync=no \
-  ${{limit:+"$limit"}} org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null 2>&1 &
+  {java} -Dzookeeper.admin.enableServer=false -Dzookeeper.forceSync=no \
+  org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null 2>&1 &
 server=$!
 until listens; do
   kill -0 "$server" 2>/dev/null || {{ as_user "$owner" tail -n 5 "$scratch/output" >&2; exit 1; }}
@@ -58,9 +58,13 @@ cat >/dev/null
 """
 
 
-def server_script(site: Site, port: int) -> str:
+def server_script(site: Site, member: ProcessDetails, port: int) -> str:
     """Return the sh text that runs the server until its standard input ends (`streams.serving`)."""
-    return process.functions(site) + _SERVER.format(port=port)
+    classes = [value for option, value in pairwise(member.arguments) if option in ("-cp", "-classpath")]
+    limits = [word for word in member.arguments if word.startswith("-Djute.maxbuffer=")]
+    words = [member.program.removesuffix(" (deleted)"), "-cp", classes[-1] if classes else "", *limits[-1:]]
+    java = " ".join(map(quote, words))
+    return process.functions(site) + _SERVER.format(owner=quote(member.user), java=java, port=port)
 
 
 @contextmanager
@@ -69,9 +73,12 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
 
     The session has the site's digests. Raises HostUnreachable, StepFailed and ServiceError.
     """
+    members = HostMember(hosts.site, hosts.reading(host.name)).candidates
+    if not members:
+        raise StepFailed(f"{host.name}: its member of ZooKeeper does not run", "start it (section 1.2)")
     port, label = random.choice(PORTS), "a scratch ZooKeeper"
     connect = partial(routes.open_on_loopback, host, port)
-    with serving(hosts.session(host.name), server_script(hosts.site, port), label):
+    with serving(hosts.session(host.name), server_script(hosts.site, members[0], port), label):
         if not poll(partial(_serves, host, port), seconds=START):
             raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
         identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}

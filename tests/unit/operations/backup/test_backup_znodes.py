@@ -449,9 +449,7 @@ def test_a_proof_has_three_results_and_the_limit_of_the_member(
             writer.add(znodes.ENTRY, [SavedZnode("", b"", acl).line(), SavedZnode(path, bytes(2 << 20), acl).line()])
             return writer.finish()
 
-    # The member is the process with the test's zoo.cfg. The bracket keeps grep from finding itself.
-    member = f"member_processes() {{ grep -ls '{tmp_path}/zoo[.]cfg' /proc/[0-9]*/cmdline | cut -d/ -f3; }}\n"
-    monkeypatch.setattr(process, "functions", lambda site: f'{member}as_user() {{ shift; "$@"; }}\nTMPDIR={tmp_path}\n')
+    monkeypatch.setattr(process, "functions", lambda site: f'as_user() {{ shift; "$@"; }}\nTMPDIR={tmp_path}\n')
     host = {
         "name": "node1",
         "address": "127.0.0.1",
@@ -459,10 +457,11 @@ def test_a_proof_has_three_results_and_the_limit_of_the_member(
         "myid": 1,
         "ssh": {"port": fleet["node1"].port},
     }
-    with fleet.hosts(hosts=[host], zookeeper={"allow_even": True}) as hosts:
+    with fleet.hosts(hosts=[host], zookeeper={"allow_even": True, "conf_dir": str(tmp_path)}) as hosts:
         part = MarathonZnodes(hosts, BackupSelection())
         with pytest.raises(StepFailed, match="its member of ZooKeeper does not run"):
             part.prove(backup_with("/large"))
-        with zookeeper_daemon.running(tmp_path, "-XX:TieredStopAtLevel=1", "-Djute.maxbuffer=4000000"):
+        as_member = "-Dmain=QuorumPeerMain"  # a member is found by that word and by its zoo.cfg
+        with zookeeper_daemon.running(tmp_path, "-XX:TieredStopAtLevel=1", "-Djute.maxbuffer=4000000", as_member):
             assert part.prove(backup_with("/large")).holds
             assert not part.prove(backup_with("/without/parent")).holds
