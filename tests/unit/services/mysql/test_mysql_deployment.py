@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 from fake_marathon import FakeMarathon, marathon_site, parameters
@@ -16,11 +18,11 @@ from runbook.facts import Unknown
 from runbook.records import journal
 from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.client import Masters
-from runbook.services.mysql import deployment, prerequisites, steps
+from runbook.services.mysql import deployment, durability, prerequisites, steps
 from runbook.services.mysql.chapter import MySql
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DurabilityTest
@@ -168,6 +170,27 @@ def test_durability_test_kills_no_server_that_may_lose_its_data(cluster: Cluster
 def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) -> None:
     with Hosts.of(cluster.site()) as hosts, pytest.raises(GateRefused, match=r"node1 +mysql\.0 +/opt/mysql"):
         DurabilityTest(hosts).approved_place()
+
+
+@pytest.mark.parametrize(
+    ("output", "note"),
+    [
+        (Output("", "", 0), r"the drill sent docker kill abc on node1 at \S+ UTC; a drill is not counted .*"),
+        (Output(error=HostUnreachable("lost", "retry")), r".* \(unknown whether it was executed: lost\); .*"),
+        (Output("", "No such container", 1), ""),
+    ],
+    ids=["killed", "unknown", "failed"],
+)
+def test_the_kill_of_the_durability_test_is_noted(output: Output, note: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts, notes = MagicMock(), []
+    hosts.only.return_value.run.return_value = {"node1": output}
+    for name in ("DataHost", "Account", "checks", "check", "begin_change"):
+        monkeypatch.setattr(durability, name, MagicMock())
+    durability.DataHost.ask.return_value.of_task.return_value = MagicMock(id="abcdef", short="abc")
+    monkeypatch.setattr(durability, "replace", lambda place, container: MagicMock(host="node1", container=container))
+    monkeypatch.setattr(durability, "emit", lambda event, text: notes.append(text))
+    DurabilityTest(hosts).perform(MagicMock(), "record")
+    assert re.fullmatch(note, "\n".join(notes))
 
 
 @pytest.fixture
