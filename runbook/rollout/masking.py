@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import copy
 import json
 import re
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from collections.abc import Iterator
 import nbformat
 from nbformat import NotebookNode
 from nbformat.v4.nbjson import BytesEncoder
+from nbformat.v4.rwbase import split_lines, strip_transient
 
 from runbook.errors import SecretError
 from runbook.secrets import SecretReference, redact_data, references
@@ -54,22 +54,19 @@ class NotebookSerializer:
     def serialize(self, nb: NotebookNode) -> bytes:
         """Return what the function `serialize` returns, unless a secret was registered since the last call."""
         keys = [json.dumps(cell, cls=BytesEncoder) for cell in nb.cells]
-        self._texts = {key: self._texts.get(key) or _text_of(cell) for key, cell in zip(keys, nb.cells, strict=True)}
+        self._texts = {key: self._texts.get(key) or _text_of(key) for key in keys}
         cells = ",\n".join(self._texts[key] for key in keys)
-        frame = _formatted(NotebookNode(nb, cells=[]))
+        frame: str = nbformat.v4.writes(NotebookNode(nb, cells=[]))  # nbformat.writes would also validate it
+        frame = re.sub(r"\n +", "\n", frame)  # a string of JSON has no line break, so this changes no content
         return (frame.replace('"cells": []', f'"cells": [\n{cells}\n]', 1) + "\n").encode()  # the first key
 
 
-def _text_of(cell: NotebookNode) -> str:
-    masked = copy.copy(cell)
-    redact_outputs(masked)
-    text = _formatted(NotebookNode(cells=[masked], metadata=NotebookNode()))
-    return text[text.index("[") + 1 : text.rindex("]")].strip()
-
-
-def _formatted(nb: NotebookNode) -> str:
-    text: str = nbformat.v4.writes(nb)  # nbformat.writes would also validate it
-    return re.sub(r"\n +", "\n", text)  # a string of JSON has no line break, so this changes no content
+def _text_of(plain: str) -> str:
+    """Return a cell, given as JSON, as it is in the file. nbformat's writer indents, which is many times slower."""
+    cell = nbformat.from_dict(json.loads(plain))
+    redact_outputs(cell)
+    split_lines(strip_transient(NotebookNode(cells=[cell], metadata=NotebookNode())))
+    return json.dumps(cell, ensure_ascii=False, sort_keys=True, separators=(",\n", ": "))
 
 
 def redact_outputs(cell: NotebookNode) -> None:

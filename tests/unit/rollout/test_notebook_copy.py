@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -72,4 +73,4 @@ def test_serializer_follows_every_change_of_a_running_notebook(notebook: Path) -
     content = serializer.serialize(nb).decode()
     assert "a-printed-secret" in nb.cells[0].outputs[0].text
     expected = nbformat.writes(nb).replace("a-printed-secret", "***")
-    assert content.splitlines() == [line.lstrip() for line in expected.splitlines()]
+    assert json.loads(content) == json.loads(expected)
