@@ -15,6 +15,7 @@ environment after the fork, on a socket of its own:
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import gc
 import importlib
@@ -38,7 +39,19 @@ ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR",
 FIRST = ("ipykernel.ipkernel", "ipykernel.kernelapp", "ipykernel.zmqshell", "ipykernel.debugger")
 """Modules that are imported before the first kernel is forked."""
 LIBRARIES = ("pandas",)
-"""Modules that every chapter needs. Like the chapters, they are imported while no kernel is requested."""
+"""Modules that every chapter needs."""
+ON_USE = (
+    "IPython.core.completerlib",
+    "IPython.core.debugger",
+    "IPython.core.logger",
+    "IPython.core.oinspect",
+    "IPython.extensions.storemagic",
+    "psutil",
+    "sqlite3",
+    "tenacity",
+    "tornado.platform.asyncio",
+)
+"""Modules that each kernel would import while it starts, runs or ends. Those that are missing are left out."""
 LAST = b"l"
 """The request for a kernel that no other one is expected to follow."""
 
@@ -230,7 +243,9 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
     running: dict[int, socket.socket] = {}
     for name in FIRST:
         importlib.import_module(name)
-    later = [*LIBRARIES, *preloaded]  # a kernel that is forked earlier imports the rest itself
+    for name in (*ON_USE, *LIBRARIES, *preloaded[:1]):  # the first kernel would import them a second time
+        _preload(name)
+    later = list(preloaded[1:])  # imported while no kernel is requested
     with _children() as ended:
         while True:
             ready, _, _ = select.select([control, ended], [], [], 0 if later else None)
@@ -252,8 +267,12 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
                 for stream in streams:
                     os.close(stream)
             elif later:
-                with contextlib.suppress(ImportError, AttributeError):  # the cell with this import will show the error
-                    pkgutil.resolve_name(later.pop(0))
+                _preload(later.pop(0))
+
+
+def _preload(name: str) -> None:
+    with contextlib.suppress(ImportError, AttributeError):  # the cell with this import will show the error
+        pkgutil.resolve_name(name)
 
 
 @contextlib.contextmanager
@@ -291,9 +310,9 @@ def run_kernel(request: Request) -> None:
     application.start()
 
 
-def _serve_kernels(control: socket.socket, preloaded: Sequence[str] = ()) -> None:
+def _serve_kernels(control: socket.socket) -> None:
     with control:
-        request = serve(control, preloaded)
+        request = serve(control)
     if request is not None:
         run_kernel(request)
 
@@ -306,7 +325,22 @@ def prepare() -> socket.socket:
 
 def main() -> None:
     """Run the server on the socket whose descriptor is the first argument. The others name what to preload."""
-    _serve_kernels(prepare(), sys.argv[2:])
+    inherited: list[str] = []
+    atexit.register(_spare_modules, inherited)  # the first handler runs last
+    with prepare() as control:
+        request = serve(control, sys.argv[2:])
+    if request is not None:
+        inherited += sys.modules.keys() - {"__main__", "builtins", "sys"}
+        run_kernel(request)
+
+
+def _spare_modules(names: Sequence[str]) -> None:
+    """Keep Python from dismantling these modules at its exit, for which a kernel would copy the server's memory.
+
+    Modules that cells have imported end as usual, so their files are closed.
+    """
+    for name in names:
+        sys.modules.pop(name, None)
 
 
 if __name__ == "__main__":

@@ -118,6 +118,16 @@ def test_output_thread_lives_until_the_shutdown_is_answered(server: ForkServer, 
     assert (tmp_path / "alive").read_text() == "True"
 
 
+def test_open_files_of_cells_and_their_modules_are_written_at_the_exit(
+    server: ForkServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "notes.py").write_text("log = open('of-module', 'w')\ndef note(text):\n    log.write(text)\n")
+    monkeypatch.chdir(tmp_path)
+    execute("import notes\nnotes.note('one')\nlog = open('of-cell', 'w')\nlog.write('two')", server)
+    assert (tmp_path / "of-module").read_text() == "one"
+    assert (tmp_path / "of-cell").read_text() == "two"
+
+
 def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(server: ForkServer) -> None:
     kill = "import os, signal, time\nos.kill(os.getppid(), signal.SIGKILL)\ntime.sleep(600)"
     nb = new_notebook(cells=[new_code_cell(kill)])
