@@ -113,7 +113,7 @@ class Workstation:
         return record
 
 
-@pytest.fixture(scope="module", params=LAYOUTS)
+@pytest.fixture(scope="module", params=FIRST_HOST)
 def inspector(request: pytest.FixtureRequest, lab: Lab, ask: Ask) -> Iterator[Inspector]:
     lab.reset(lab.nodes[0])  # a layout that is there already may have been taken over
     lay_out(lab, LAYOUTS[request.param])

@@ -67,8 +67,8 @@ def lab() -> None:
 @click.option(
     "--layout",
     type=click.Choice(list(layouts.LAYOUTS)),
-    help="Set up a running cluster as this tool would, to rehearse `runbook adopt`. Unless all nodes have this layout, "
-    "they are recreated and lose their data.",
+    help="Set up a running cluster as another tool would, to rehearse `runbook adopt`. Unless all nodes have this "
+    "layout, they are recreated and lose their data.",
 )
 def up(
     nodes: int, packages: Path | None, profile: str | None, bash: Path | None, releases: str | None, layout: str | None
@@ -81,12 +81,14 @@ def up(
         raise click.UsageError(f"--layout needs --nodes {layouts.NODES} or more")
     if layout and (releases or os.environ.get("RUNBOOK_LAB_RELEASES")) == "later":
         raise click.UsageError("--layout needs --releases document: the later packages have other start scripts")
+    if layout and not layouts.LAYOUTS[layout].takes_programs and (packages or os.environ.get("RUNBOOK_LAB_PACKAGES")):
+        raise click.UsageError(f"--layout {layout} runs only the lab's own programs: leave out --packages")
     console = Console()
     began = time.monotonic()
     with _progress(console) as progress, cluster.up(nodes, packages, progress, profile, bash, releases) as running:
         if layout:
             lay_out(running, layouts.LAYOUTS[layout], progress)
-        console.print(_table(cluster.status(running), running.engine.address))
+        console.print(_table(running))
         seconds = time.monotonic() - began
         if layout:
             console.print(f"The nodes have the layout {layout} ({seconds:.0f} s). Write their parameters with:")
@@ -118,11 +120,11 @@ def down(everything: bool) -> None:
 @lab.command()
 def status() -> None:
     """Show address, state and SSH reachability of each node, and whether each program is real or a double."""
-    from rehearsal import cluster, stack
+    from rehearsal import stack
 
     console = Console()
     with _attached() as running:
-        console.print(_table(cluster.status(running), running.engine.address))
+        console.print(_table(running))
         programs = stack.load(running.directory)
     if programs:
         table = Table("system", "program", Column("origin", overflow="fold"), show_edge=False)
@@ -184,15 +186,20 @@ def _progress(console: Console) -> Iterator[Progress]:
     yield show
 
 
-def _table(states: tuple[cluster.NodeStatus, ...], engine: str) -> Table:
-    table = Table(show_edge=False, caption=f"engine {engine}", caption_justify="left")
+def _table(running: cluster.Lab) -> Table:
+    from rehearsal import cluster
+    from rehearsal.layouts.installer import layout_of
+
+    table = Table(show_edge=False, caption=f"engine {running.engine.address}", caption_justify="left")
     for heading in ("node", "address", "state", "ssh", "uptime", "profile", "image"):
         table.add_column(heading, no_wrap=heading != "profile", overflow="fold")
-    for state in states:
+    for state in cluster.status(running):
         image = state.image.partition(":")[2] + ("" if state.current else " (outdated)")
         ssh = "answers" if state.ssh else "no answer"
         uptime = _uptime(state.started)
-        table.add_row(state.node.name, state.node.address, state.state, ssh, uptime, str(state.profile), image)
+        layout = layout_of(running, state.node) if state.ssh else None
+        system = "debian" if layout and layout.dpkg else str(state.profile)
+        table.add_row(state.node.name, state.node.address, state.state, ssh, uptime, system, image)
     return table
 
 

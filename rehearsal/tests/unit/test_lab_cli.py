@@ -50,6 +50,7 @@ def test_down_without_a_lab_succeeds_and_creates_nothing(tmp_path: Path) -> None
         ["--layout", "salt"],
         ["--layout", "chef", "--nodes", "2"],
         ["--layout", "chef", "--releases", "later"],
+        ["--layout", "containers", "--packages", "."],
     ],
 )
 def test_wrong_options_are_refused_before_anything_is_created(arguments: list[str], tmp_path: Path) -> None:

@@ -20,6 +20,12 @@ class Layout:
     hostname: str
     """The name that Mesos reports for a node, as a format of `node`."""
     marathon_port: int = 8080
+    dpkg: bool = False
+    """The nodes get Debian's packages, and lose RPM and their profile."""
+    without_systemd: str = ""
+    """The node that boots with `upstart.py`, if there is one."""
+    takes_programs: bool = True
+    """The layout can run the user's own programs (`--packages`)."""
 
 
 LAYOUTS = {
@@ -28,6 +34,8 @@ LAYOUTS = {
         Layout("ansible", members=1, registry="node3", hostname="{node.name}"),
         Layout("puppet", members=3, registry="node1", hostname="{node.name}.cluster.test"),
         Layout("chef", members=3, registry="node2", hostname="{node.address}", marathon_port=8090),
+        Layout("debian", members=3, registry="node1", hostname="{node.name}", dpkg=True, without_systemd="node3"),
+        Layout("containers", members=3, registry="node3", hostname="{node.address}", takes_programs=False),
     )
 }
 

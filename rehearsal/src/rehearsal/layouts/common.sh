@@ -1,9 +1,11 @@
 # What all layouts share. A layout adds lay_out_zookeeper, lay_out_docker, lay_out_mesos, lay_out_marathon and
-# run_registry. The functions stage_* are called from Python, with these variables:
+# run_registry, and replaces stage_daemons if it does not install the RPMs.
+# The functions stage_* are called from Python, with these variables:
 #   number, address, name: of this node; `name` as its slave reports it
 #   addresses, members: of all nodes, and of those with ZooKeeper, a master and Marathon
 #   registry, marathon: ADDRESS:PORT;  userland_image, mysql_image, registry_image: tags;  uploads: a directory
-#   marathon_rpm: a file, which the index of the repository leaves out
+#   marathon_rpm: a file, which the index of the repository leaves out;  repository: the directory of all RPMs
+#   debs: the directory of Debian's packages, in a layout with dpkg;  init: systemd or upstart
 # shellcheck shell=bash disable=SC2154,SC2034
 set -euo pipefail
 umask 022
@@ -29,7 +31,8 @@ put_unit() { # PATH SETTING...: write a service that systemd restarts
 
 start() { # UNIT...
     systemctl daemon-reload
-    systemctl enable --now "$@"
+    systemctl enable "$@"
+    systemctl start "$@" # `enable --now` does not start an init script
 }
 
 name_nodes() { # FORMAT: give each node a further name, with its number in place of %d
@@ -50,12 +53,30 @@ install_zookeeper() { # HOME CONF USER DIRECTORY...: move the node's ZooKeeper, 
     install -d -o "$3" -g "$3" "${@:4}"
 }
 
+is_member() {
+    [[ " $members " == *" $address "* ]]
+}
+
+of_members() { # FORMAT: print it for each member, with the number in place of %d and the address in place of %s
+    local member line count=0
+    for member in $members; do
+        count=$((count + 1))
+        line=${1/\%d/$count}
+        echo "${line/\%s/$member}"
+    done
+}
+
+unpack_rpm() { # RPM DIRECTORY
+    mkdir -p "$2"
+    rpm2archive - <"$1" | tar -xzC "$2"
+}
+
 stage_daemons() {
     yum install -qy mesos docker-engine
     lay_out_docker
     start docker
     lay_out_mesos
-    if [[ " $members " == *" $address "* ]]; then
+    if is_member; then
         rpm -i "$marathon_rpm"
         lay_out_zookeeper
         lay_out_marathon
@@ -105,4 +126,11 @@ stage_deployed() {
     deployments=$(curl -fsS -m 30 "http://$marathon/v2/deployments")
     echo "unfinished deployments: $deployments" >&2
     [[ $deployments == '[]' ]]
+}
+
+stage_running() { # a deployment also finishes if its tasks end right after their start
+    curl -fsS -m 30 "http://$marathon/v2/apps" | python3 -c '
+import json, sys
+short = [app["id"] for app in json.load(sys.stdin)["apps"] if app["tasksRunning"] != app["instances"]]
+sys.exit(f"apps that lack tasks: {short}" if short else 0)'
 }

@@ -9,12 +9,12 @@ from typing import Any
 
 import yaml
 
-from rehearsal import keys, rpms
+from rehearsal import images, keys, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.cluster import Lab
 from rehearsal.engine import Output, Progress, last_lines
 from rehearsal.errors import LabError
-from rehearsal.layouts import Layout
+from rehearsal.layouts import LAYOUTS, Layout
 from rehearsal.nodes import Node
 from rehearsal.waiting import concurrently, until
 
@@ -23,9 +23,17 @@ UPLOADS = "/root/layout"
 MARKER = "/var/lib/lab-layout"
 """Holds the name of the layout on each node. It is written last, so that an interrupted setup begins again."""
 
+TOOLS = (SCRIPTS / "upstart.py", images.RECIPES / "collect", rpms.RECIPES / "docker-engine/docker.sh")
+"""Files that the scripts find in `UPLOADS`."""
+
 IMAGES = ("userland", "mysql", "registry")
 TIMEOUT = 300
 """Seconds for a service to become ready."""
+
+
+def layout_of(lab: Lab, node: Node) -> Layout | None:
+    """Return the layout of a running node, or None if it has no complete one."""
+    return LAYOUTS.get(lab.exec(node, ["cat", MARKER]).stdout.strip())
 
 
 def lay_out(lab: Lab, layout: Layout, progress: Progress = lambda stage: None) -> None:
@@ -33,9 +41,9 @@ def lay_out(lab: Lab, layout: Layout, progress: Progress = lambda stage: None) -
 
     The lab needs three nodes or more. `progress` is called with a description of each stage. Raises LabError.
     """
-    if all(lab.exec(node, ["cat", MARKER]).stdout.strip() == layout.name for node in lab.nodes):
+    if all(layout_of(lab, node) == layout for node in lab.nodes):
         return
-    installer = _Installer(lab, layout)
+    installer = _Installer(lab, layout, progress)
     progress(f"recreating the nodes for the layout {layout.name}")
     lab.reset(*lab.nodes)
     progress("installing the daemons")
@@ -49,12 +57,13 @@ def lay_out(lab: Lab, layout: Layout, progress: Progress = lambda stage: None) -
 
 
 class _Installer:
-    def __init__(self, lab: Lab, layout: Layout) -> None:
+    def __init__(self, lab: Lab, layout: Layout, progress: Progress) -> None:
         self.lab = lab
         self.layout = layout
         parameters = yaml.safe_load(lab.site_file.read_text(encoding="utf-8"))
         self.images = parameters["images"]
         self.marathon_rpm = Path(parameters["artifacts"]["marathon"]["file"]).name
+        self.debs = self._download(progress) if layout.dpkg else ""
         self.database_node = lab.node("node2")
         self.registry_node = lab.node(layout.registry)
         self.registry = f"{self.registry_node.address}:5000"
@@ -62,19 +71,21 @@ class _Installer:
     def start_daemons(self) -> None:
         for node in self.lab.nodes:
             self._upload(node, "layout.sh", self._script(node).encode())
-        concurrently(lambda node: self.run(node, "stage_daemons"), self.lab.nodes)
+            self._upload_image(node, "userland")
+            for tool in TOOLS:
+                self._upload(node, tool.name, tool.read_bytes())
+        concurrently(self._start_daemons_on, self.lab.nodes)
 
     def fill_registry(self) -> None:
         for name in IMAGES:
-            archive = self.lab.site_file.parent / self.images[name]["file"]
-            self._upload(self.registry_node, f"{name}.tar.gz", archive.read_bytes())
+            self._upload_image(self.registry_node, name)
         self.run(self.registry_node, "stage_registry")
         self.run(self.registry_node, "stage_images", retry_for=TIMEOUT)
 
     def start_apps(self) -> None:
         for app in self._apps():
             self._upload(self.database_node, f"{app['id'].lstrip('/')}.json", json.dumps(app).encode())
-        for stage in ("stage_apps", "stage_deployed", "stage_rows"):
+        for stage in ("stage_apps", "stage_deployed", "stage_rows", "stage_running"):
             self.run(self.database_node, stage, retry_for=TIMEOUT)
 
     def run(self, node: Node, command: str, retry_for: float = 0) -> None:
@@ -93,6 +104,21 @@ class _Installer:
                 f"read the logs with `runbook lab shell {node.name} journalctl`, and repeat the command",
             ) from None
 
+    def _download(self, progress: Progress) -> str:
+        image = self.lab.engine.client.containers.get(self.lab.nodes[0].container).attrs["Config"]["Image"]
+        script = (SCRIPTS / "debian-packages.sh").read_text(encoding="utf-8")
+        return rpms.download(self.lab.engine, image, self.lab.directory, script, progress)
+
+    def _start_daemons_on(self, node: Node) -> None:
+        self.run(node, "stage_daemons")
+        if node.name == self.layout.without_systemd:
+            self.lab.kill(node)  # the programs that would shut it down are gone
+            self.lab.start(node)
+
+    def _upload_image(self, node: Node, name: str) -> None:
+        archive = self.lab.site_file.parent / self.images[name]["file"]
+        self._upload(node, f"{name}.tar.gz", archive.read_bytes())
+
     def _upload(self, node: Node, name: str, content: bytes) -> None:
         container = self.lab.engine.client.containers.get(node.container)
         container.put_archive("/", pack({f"{UPLOADS.lstrip('/')}/{name}": Entry(content, 0o600)}))
@@ -108,6 +134,9 @@ class _Installer:
             "registry": self.registry,
             "marathon": f"{addresses[0]}:{self.layout.marathon_port}",
             "marathon_rpm": f"{rpms.MOUNT}/current/{self.marathon_rpm}",
+            "repository": f"{rpms.MOUNT}/current",
+            "debs": self.debs,
+            "init": "upstart" if node.name == self.layout.without_systemd else "systemd",
             "uploads": UPLOADS,
             **{f"{name}_image": self.images[name]["tag"] for name in IMAGES},
         }

@@ -140,6 +140,20 @@ def ensure(
     return _read(directory.packages / "current")
 
 
+def download(engine: Engine, image: str, directory: LabDirectory, script: str, progress: Progress) -> str:
+    """Return a directory, as the nodes see it, with the Debian packages that `script` writes to its working directory.
+
+    The script runs once for the node image `image`, in a container of it that reaches Debian's mirror. Raises LabError.
+    """
+    name = f"debs/{digest([image.encode(), script.encode()])}"
+    if not (directory.packages / name).exists():
+        progress("downloading Debian's packages")
+        with _builder(engine, image, directory) as builder:
+            begin = f"rm -rf {MOUNT}/debs; mkdir -p {MOUNT}/debs/part; cd {MOUNT}/debs/part"
+            _run(builder, f"{begin}\n{script}\nmv {MOUNT}/debs/part {MOUNT}/{name}", "download Debian's packages")
+    return f"{MOUNT}/{name}"
+
+
 def remove(directory: LabDirectory) -> None:
     """Remove all packages of the lab."""
     shutil.rmtree(directory.packages, ignore_errors=True)
