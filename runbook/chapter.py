@@ -487,10 +487,19 @@ class Chapter(metaclass=OpensParameterFile):
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return self.explain_failure(section, error)
 
+    @property
+    def _announces_changes(self) -> bool:
+        """Whether each change passes `begin_change`. A user's chapter may change a host by any means."""
+        return type(self).__module__.startswith("runbook.services.")
+
     def _keep_facts(self) -> None:
-        """In the first section, open the cache if all sections run without a pause and change nothing."""
+        """In the first section, open the cache if all sections run without a pause."""
         expects = type(self).expected_reads is not Chapter.expected_reads
-        if len(self._sections) > 1 or self.may_act or not is_batch() or not (self.number.isdecimal() or expects):
+        if len(self._sections) > 1 or not is_batch() or not (self.number.isdecimal() or expects):
+            return
+        if self.may_act:
+            if self.mode is Mode.APPLY and self._announces_changes:
+                cache.open(serves_apply=True)
             return
         cache.open()
         if expects and not (self._scope.first or self._scope.last):  # a range needs only some of them
@@ -563,8 +572,9 @@ class Chapter(metaclass=OpensParameterFile):
         if event["event"] == "progress":
             self._channel.send(event)
             return
-        if event["event"] == changing.EVENT:
+        if event["event"] in (changing.EVENT, "gate"):
             cache.close()
+        if event["event"] == changing.EVENT:
             self._recording.check_lock()
         if section is not None:
             with self._adding:  # hosts emit from several threads

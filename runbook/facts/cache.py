@@ -15,16 +15,17 @@ Answers = Mapping[AnyFact, FactAnswer[Any]]
 
 
 class KeptFacts:
-    """The cache as one reading of a host sees it."""
+    """The cache as one reading of a host sees it. A `fresh` reading adds its answers, and takes none."""
 
-    def __init__(self, kept: dict[AnyFact, tuple[FactAnswer[Any], float]], owner: FactCache) -> None:
+    def __init__(self, kept: dict[AnyFact, tuple[FactAnswer[Any], float]], owner: FactCache, fresh: bool) -> None:
         self._kept = kept
         self._owner = owner
+        self._fresh = fresh
         self._began = time.time()
 
     def answers(self, facts: Iterable[AnyFact]) -> Answers:
         """Return the answers that are kept for some of the facts."""
-        if not self._owner.is_open:
+        if self._fresh or not self._owner.is_open:
             return {}
         entries = {fact: self._kept[fact] for fact in facts if fact in self._kept}
         self._owner.used += [moment for _, moment in entries.values()]
@@ -38,27 +39,34 @@ class KeptFacts:
 
 
 class FactCache:
-    """The facts of all hosts. `used` gets the time of a reading, in seconds since 1970, whenever it answers again."""
+    """The facts of all hosts. `used` gets the time of a reading, in seconds since 1970, whenever it answers again.
+
+    `serves_apply`: whether an apply may learn from it that its steps have nothing to do.
+    """
 
     def __init__(self) -> None:
-        self.is_open = False
+        self.is_open = self.serves_apply = False
         self.used: list[float] = []
         self._hosts: dict[Hashable, dict[AnyFact, tuple[FactAnswer[Any], float]]] = {}
 
-    def open(self) -> None:
+    def open(self, serves_apply: bool = False) -> None:
         """Keep facts from now on."""
-        self.is_open = True
+        self.is_open, self.serves_apply = True, serves_apply
 
     def close(self) -> None:
         """Drop all facts: from now on each reading asks its host."""
-        self.is_open = False
+        self.is_open = self.serves_apply = False
         self._hosts.clear()
 
-    def of(self, connection: Hashable) -> KeptFacts | None:
+    def forget(self, connection: Hashable) -> None:
+        """Drop the facts of one host, also those that a reading under way will add."""
+        self._hosts.pop(connection, None)
+
+    def of(self, connection: Hashable, fresh: bool = False) -> KeptFacts | None:
         """Return the cache for a new reading on a connection; None if it is closed."""
         if not self.is_open:
             return None
-        return KeptFacts(self._hosts.setdefault(connection, {}), self)
+        return KeptFacts(self._hosts.setdefault(connection, {}), self, fresh)
 
 
 cache = FactCache()

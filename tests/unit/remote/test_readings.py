@@ -13,7 +13,7 @@ from runbook.remote.read_ahead import Reads
 
 from runbook import chapter
 from runbook.chapter import Chapter, section
-from runbook.errors import SecretError
+from runbook.errors import GateRefused, SecretError
 from runbook.facts import Unknown
 from runbook.facts.files import FileText
 from runbook.facts.system import ReaderId
@@ -57,6 +57,10 @@ class Expecting(Reader):
 
     def expected_reads(self, host: HostParameters) -> Reads:
         return "cat fact", COMMAND, self.lines(), FileText(self.path("later")), lambda facts: None
+
+
+class Shipped(Reader):
+    _announces_changes = True
 
 
 Begin = Callable[..., Reader]
@@ -158,6 +162,63 @@ def test_an_apply_on_the_same_connection_reads_before_and_after_its_change(begin
     reader = begin()
     (result,) = replace(reader.hosts(), mode=Mode.APPLY).apply([reader.lines()])
     assert result.status is Status.CHANGED
+
+
+def test_an_apply_finds_in_kept_facts_that_nothing_is_to_do(begin: Begin, fleet: Fleet) -> None:
+    reader = begin("apply", kind=Shipped)
+    assert reader.step() is Status.OK
+    assert "read_at" in journal.read(reader.directory / journal.NAME)[-1]
+    assert reader.read("2") == "new"
+
+
+def test_an_apply_of_a_users_chapter_plans_from_a_fresh_reading(begin: Begin) -> None:
+    assert begin("apply").step() is Status.CHANGED
+
+
+@pytest.mark.parametrize(("now", "status"), [("old\n", Status.OK), ("newer\n", Status.CHANGED)])
+def test_a_change_in_kept_facts_is_planned_again(begin: Begin, fleet: Fleet, now: str, status: Status) -> None:
+    reader = begin("apply", kind=Shipped, fact="edited")
+    change(fleet, "fact", now)
+    (result,) = reader.hosts().apply([reader.lines()])
+    assert result.status is status
+    assert "edited" not in result.diff
+    assert (fleet["node1"].home / "fact").read_text() == "old\n"
+
+
+def test_an_error_in_kept_facts_is_planned_again(begin: Begin, fleet: Fleet) -> None:
+    reader, path = begin("apply", kind=Shipped), fleet["node1"].home / "fact"
+    path.unlink()
+    path.mkdir()
+    reader.hosts().ask(FileText(reader.path()))
+    path.rmdir()
+    change(fleet, "fact", "old\n")
+    assert reader.step() is Status.OK
+
+
+def refused_gate(reader: Reader) -> None:
+    with pytest.raises(GateRefused):
+        reader.hosts().approval.ask("restart-docker", "restart")
+
+
+def waiting_check(reader: Reader) -> None:
+    answers = iter([False, True])
+    reader.check("a leader is elected", lambda: CheckOutcome(next(answers), ""), deadline=600)
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        refused_gate,
+        waiting_check,
+        pytest.param(lambda reader: begin_change("marathon", "app /a"), id="change"),
+        pytest.param(lambda reader: require([]), id="precondition"),
+        pytest.param(lambda reader: reader.hosts().run(":"), id="script"),
+    ],
+)
+def test_an_apply_plans_afresh_after(begin: Begin, event: Callable[[Reader], object]) -> None:
+    reader = begin("apply", kind=Shipped)
+    event(reader)
+    assert reader.step() is Status.CHANGED
 
 
 def test_any_change_ends_the_readings(begin: Begin, fleet: Fleet) -> None:
