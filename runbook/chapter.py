@@ -49,6 +49,7 @@ from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
 from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
+from runbook.remote.engine.ahead import fetch_ahead
 from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
@@ -440,7 +441,7 @@ class Chapter(metaclass=OpensParameterFile):
     def expected_reads(self, host: HostParameters) -> Iterable[object]:
         """Yield facts and steps that the sections will probably need on a host. No chapter has to.
 
-        Where the chapter keeps its facts, these are fetched in one execution when the first section starts.
+        Where the chapter keeps its facts, these are fetched together when the first section starts.
         """
         return ()
 
@@ -497,15 +498,14 @@ class Chapter(metaclass=OpensParameterFile):
         expects = type(self).expected_reads is not Chapter.expected_reads
         if len(self._sections) > 1 or not is_batch() or not (self.number.isdecimal() or expects):
             return
-        if self.may_act:
-            if self.mode is Mode.APPLY and self._announces_changes:
-                cache.open(serves_apply=True)
+        serves_apply = self.mode is Mode.APPLY and self._announces_changes
+        if self.may_act and not serves_apply:
             return
-        cache.open()
+        cache.open(serves_apply)
         if expects and not (self._scope.first or self._scope.last):  # a range needs only some of them
-            from runbook._released.steps import read_ahead
-
-            read_ahead(self.hosts().selected(), self.expected_reads)
+            hosts = self.hosts().selected()
+            members = {host.name: host for host in hosts}
+            hosts.examine(lambda host: fetch_ahead(host, self.expected_reads(members[host.name])))
 
     # closing and recording
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import cached_property
 from typing import ClassVar
@@ -11,6 +11,8 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
+from runbook.facts.containers import AllContainers, RunningContainers
+from runbook.facts.docker import DockerInfo
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
@@ -56,6 +58,15 @@ class DockerHosts(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts with the role docker."""
         return self.hosts("docker")
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if "docker" not in host.roles:
+            return
+        site = self.site
+        yield from (steps.install(site, host), *steps.drift(site), steps.service(site))
+        yield from (DockerInfo(), RunningContainers(), AllContainers())
+        if "mesos_slave" in host.roles:
+            yield from slaves.usual_reads(site, host)
 
     # 5.1 and 5.2
 

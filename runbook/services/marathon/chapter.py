@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -95,6 +95,11 @@ class MarathonChapter(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts that run Marathon."""
         return self.hosts("marathon")
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if "marathon" in host.roles:
+            yield InstalledPackage(self.site.marathon.package)
+            yield from (*steps.settings(self.site, host), *steps.drift(self.site), steps.service(self.site, host))
 
     # 4.1
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import ClassVar
@@ -14,6 +14,7 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, StepFailed
 from runbook.facts import HostFacts, Unknown
+from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import ProgramVersion
 from runbook.facts.units import NO_UNIT, Unit
@@ -94,10 +95,14 @@ class MesosChapter(Chapter):
         columns = ["host", f"package {package}", f"{self.program} --version", "started at boot"]
         return Table(pd.DataFrame(rows, columns=columns), "installed", states=(columns[1],))
 
+    @property
+    def _version_facts(self) -> list[AnyFact]:
+        return [InstalledPackage(self.site.mesos.package), ProgramVersion(self.program), *map(Unit, steps.ROLES)]
+
     def _installed(self, host: HostFacts) -> tuple[str, str, str]:
         """Return the versions of the package and of the program, and the units that start at boot."""
         installed, program = InstalledPackage(self.site.mesos.package), ProgramVersion(self.program)
-        host.load([installed, program, *map(Unit, steps.ROLES)])
+        host.load(self._version_facts)
         package, version = host.value(installed), host[program]
         if package is None:
             return "not installed", "", ""
@@ -130,6 +135,15 @@ class MesosMasters(MesosChapter):
     needs = ("mesos_master",)
     parameters = MesosChapter.parameters | {"active_checks"}
     program = MASTER
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        site = self.site
+        if syslog.ROLES.intersection(host.roles):
+            yield from syslog.steps(site)
+        if "mesos_master" in host.roles:
+            yield from (*steps.install(site), *self._version_facts)
+            yield from (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site))
+            yield from self._start_steps(host, leaderless=False)
 
     @section("2.1", "Install with yum")
     def install(self) -> ApplyResult:
@@ -322,6 +336,11 @@ class MesosSlaves(MesosChapter):
     needs = ("mesos_slave",)
     program = SLAVE
     _foreseen: Mapping[str, forecast.Forecast] | None = None
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if "mesos_slave" in host.roles:
+            yield from (*steps.install(self.site), *self._version_facts)
+            yield from slaves.usual_reads(self.site, host)
 
     @section("3.1", "Install")
     def install(self) -> ApplyResult:

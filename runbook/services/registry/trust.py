@@ -30,7 +30,7 @@ from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.unit_file import assignments, service_lines, split_words
 from runbook.services.common.versions import version_numbers
-from runbook.services.docker.client import SETTINGS, DaemonState
+from runbook.services.docker.client import AWAITED, SETTINGS, DaemonState
 from runbook.services.docker.restart import QUERY
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
@@ -82,7 +82,7 @@ class Trust(DaemonState):
     def for_registry(cls, host: HostFacts, address: str) -> Trust:
         """Read a host, for the registry at `address` (HOST:PORT). Raises StepFailed if its unit is unknown."""
         ca = FileDigest(f"{CERTIFICATES}/{address}/ca.crt")
-        host.load([*QUERY.needed_facts, FileText(SETTINGS), FileText(DROPIN), ca])
+        host.load([*QUERY.needed_facts, FileText(SETTINGS), FileText(DROPIN), FileText(AWAITED), ca])
         launch = replace(QUERY, without=DROPIN).read(host)
         launch.require_known()
         state = cls.of(host)

@@ -69,6 +69,12 @@ def _installed(site: Site, host: HostFacts, component: Component) -> str:
     return version
 
 
+def is_installed(hosts: Hosts, component: Component, version: str) -> bool:
+    """Return whether every host is known to have this version of a component's package. It asks only rpm."""
+    versions = hosts.examine(lambda host: _installed(hosts.site, host, component))
+    return all(installed == version for installed in versions.values())
+
+
 def _maps(pid: int) -> FileText:
     return FileText(f"/proc/{pid}/maps")
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pandas as pd
 
 from runbook.chapter import Chapter, section
@@ -60,6 +62,11 @@ class ZooKeeper(Chapter):
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
             refuse_split(self.site, self._running_members())
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if "zookeeper" in host.roles:
+            site = self.site
+            yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site, None)))
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:
