@@ -108,16 +108,18 @@ class DirectoryEntries(_PathFact[tuple[HostFile, ...]]):
 def matching_files(host: HostFacts, pattern: str) -> list[HostFile]:
     """Return the status of what an absolute pattern of the shell matches, sorted. Raises FactUnknown."""
     paths = [""]
+    listed: list[HostFile] | None = None
     for part in filter(None, pattern.split("/")):
         if not re.search(r"[*?[]", part):
-            paths = [f"{path}/{part}" for path in paths]
+            paths, listed = [f"{path}/{part}" for path in paths], None
             continue
         entries = [
             file for listing in host.existing(DirectoryEntries(path or "/") for path in paths) for file in listing
         ]
         visible = [file for file in entries if part.startswith(".") or not file.name.startswith(".")]
-        paths = [file.path for file in visible if fnmatchcase(file.name, part)]
-    return host.existing(map(PathStatus, paths))
+        listed = [file for file in visible if fnmatchcase(file.name, part)]
+        paths = [file.path for file in listed]
+    return host.existing(map(PathStatus, paths)) if listed is None else listed
 
 
 class FileTree(DirectoryEntries):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 import pandas as pd
@@ -12,12 +12,13 @@ from IPython.display import display
 from runbook.chapter import Chapter, section
 from runbook.errors import DriftFound
 from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.containers import AllContainers
+from runbook.facts.containers import AllContainers, RunningContainers
 from runbook.facts.files import matching_files
 from runbook.facts.host import FactBatch
 from runbook.facts.logs import MatchingLines
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import OS_RELEASE, ProgramVersion, Uname, os_release
+from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
@@ -25,9 +26,9 @@ from runbook.remote.modes import Mode
 from runbook.services.common.machines import MachineReport, is_numeric
 from runbook.services.common.sections import check_selected
 from runbook.services.overview import leftovers, preflight
-from runbook.services.overview.host_report import has_zookeeper, zookeeper_script
-from runbook.services.versions.inventory import zookeeper_jar_version
-from runbook.site import Site
+from runbook.services.overview.host_report import has_zookeeper, usual_facts, zookeeper_script
+from runbook.services.versions.inventory import HostVersions, zookeeper_jar_version
+from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
 
@@ -112,6 +113,11 @@ class Overview(Chapter):
 
     number = "0"
     title = "Overview"
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        yield from (*usual_facts(self.site, host), *HostVersions.needed_facts(self.site), _MESOS, _DOCKER)
+        if "docker" in host.roles:
+            yield from (Unit("docker"), RunningContainers(), AllContainers())
 
     @section("0.1", "Topology")
     def topology(self) -> Topology:

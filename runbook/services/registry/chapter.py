@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 import pandas as pd
@@ -10,6 +10,8 @@ import pandas as pd
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.facts import Unknown
+from runbook.facts.containers import RunningContainers
+from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
@@ -78,6 +80,12 @@ class RegistryChapter(ChapterWithApps):
     def dockers(self) -> Hosts:
         """The hosts that push to the registry and pull from it."""
         return self.hosts("docker")
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if "docker" in host.roles:
+            yield from (*Trust.needed_facts(self.site.registry_address or ""), DockerInfo(), RunningContainers())
+        if "registry" in host.roles:
+            yield from (steps.image(self.site), *self._container_steps())
 
     # 7.1
 

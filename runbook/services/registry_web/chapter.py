@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pandas as pd
 
 from runbook.chapter import Chapter, section
@@ -16,7 +18,7 @@ from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
 from runbook.services.registry_web.client import web_ui
-from runbook.site import Site
+from runbook.site import HostParameters, Site
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
@@ -40,6 +42,10 @@ class RegistryWeb(Chapter):
 
     def examine_site(self) -> None:
         steps.variables(self.site)
+
+    def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if "registry_web" in host.roles:
+            yield from (steps.image(self.site), steps.container(self.site))
 
     @section("8.1", "Image")
     def image(self) -> ApplyResult:

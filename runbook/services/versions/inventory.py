@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.daemons import daemon_processes, main_pid
+from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus, matching_files
 from runbook.facts.packages import InstalledPackage, installed_version
 from runbook.facts.processes import Process, Processes
@@ -122,12 +123,17 @@ class HostVersions:
     slave_program: str = ""
     default_work_dir: bool = False
 
+    @staticmethod
+    def needed_facts(site: Site) -> list[AnyFact]:
+        """Return the facts with which `read` begins."""
+        packages = (InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values())
+        return [*packages, *docker_packages(), *map(Unit, _UNITS.values()), Processes(), Clock(), _CGROUP_V2]
+
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> HostVersions:
         """Read the versions on a host. Raises FactUnknown, but not for rpm's failures."""
         packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
-        units = map(Unit, _UNITS.values())
-        host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])
+        host.load(cls.needed_facts(site))
         installed = {component: version for component in packages if (version := _installed(site, host, component))}
         processes = host.need(Processes()).processes
         pids = {role: pid for role, unit in _UNITS.items() if (pid := main_pid(host, unit)) in processes}

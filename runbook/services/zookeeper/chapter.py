@@ -9,6 +9,7 @@ import pandas as pd
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.files import DirectoryEntries, FileText
 from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -20,6 +21,7 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.fitting import RefusedSettings
+from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import install
@@ -66,7 +68,8 @@ class ZooKeeper(Chapter):
     def expected_reads(self, host: HostParameters) -> Iterator[object]:
         if "zookeeper" in host.roles:
             site = self.site
-            yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site, None)))
+            yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site)))
+            yield from (*MemberFiles.needed_facts(site), FileText(ZK_FILE), DirectoryEntries(site.zookeeper.log_dir))
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:
