@@ -505,7 +505,7 @@ class Chapter(metaclass=OpensParameterFile):
         if expects and not (self._scope.first or self._scope.last):  # a range needs only some of them
             hosts = self.hosts().selected()
             members = {host.name: host for host in hosts}
-            hosts.examine(lambda host: fetch_ahead(host, self.expected_reads(members[host.name]), serves_apply))
+            hosts.examine(lambda host: fetch_ahead(host, self.expected_reads(members[host.name])))
 
     # closing and recording
 

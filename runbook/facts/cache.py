@@ -6,7 +6,8 @@ An unknown fact is never kept. Once the cache is closed, it stays so until the n
 from __future__ import annotations
 
 import time
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 from runbook.facts.fact import AnyFact, FactAnswer, Unknown
@@ -42,10 +43,12 @@ class FactCache:
     """The facts of all hosts. `used` gets the time of a reading, in seconds since 1970, whenever it answers again.
 
     `serves_apply`: whether an apply may learn from it that its steps have nothing to do.
+    `is_observing`: whether the running code only reports, so that an apply may use it as a plan does.
     """
 
     def __init__(self) -> None:
         self.is_open = self.serves_apply = False
+        self.is_observing = False
         self.used: list[float] = []
         self._hosts: dict[Hashable, dict[AnyFact, tuple[FactAnswer[Any], float]]] = {}
 
@@ -66,8 +69,19 @@ class FactCache:
         """Return the cache for a new reading on a connection; None if it is closed."""
         if not self.is_open:
             return None
-        return KeptFacts(self._hosts.setdefault(connection, {}), self, fresh)
+        may_reuse = self.serves_apply and self.is_observing
+        return KeptFacts(self._hosts.setdefault(connection, {}), self, fresh and not may_reuse)
 
 
 cache = FactCache()
 """The cache of this process, which has at most one open chapter."""
+
+
+@contextmanager
+def observing() -> Iterator[None]:
+    """Mark a section that only shows or checks something: no change is ever planned from what it reads."""
+    earlier, cache.is_observing = cache.is_observing, True
+    try:
+        yield
+    finally:
+        cache.is_observing = earlier

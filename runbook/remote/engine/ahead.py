@@ -12,13 +12,12 @@ from runbook.facts.units import Unit
 from runbook.remote.engine.step import Step
 
 
-def fetch_ahead(host: HostFacts, reads: Iterable[object], steps_only: bool = False) -> None:
+def fetch_ahead(host: HostFacts, reads: Iterable[object]) -> None:
     """Fetch the facts among `reads` and those of the steps there; then the process and the file of each unit.
 
-    That takes at most two executions, unless a program fails. Scripts are left out. `steps_only` is for an apply,
-    whose checks and tables read afresh.
+    That takes at most two executions, unless a program fails. Scripts are left out.
     """
-    facts = list(_facts_of(read for read in reads if isinstance(read, Step) or not steps_only))
+    facts = list(_facts_of(reads))
     host.load(facts)
     answers = [host[fact] for fact in facts if isinstance(fact, Unit)]
     units = [answer.value for answer in answers if isinstance(answer, Found)]

@@ -11,6 +11,7 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
+from runbook.facts.cache import observing
 from runbook.facts.containers import AllContainers, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.findings import Findings
@@ -83,6 +84,7 @@ class DockerHosts(ChapterWithApps):
         return steps.apply_with_restarts(self.members, lambda host: (steps.install(self.site, host),), name)
 
     @section("5.2 unit", "The unit as systemd reads it")
+    @observing()
     def unit(self) -> Table:
         """5.2: show the unit that runs Docker, with its drop-ins, and whether it was edited."""
         return tables.units_table(self.site, self.members)
@@ -98,6 +100,7 @@ class DockerHosts(ChapterWithApps):
         return steps.apply_with_restarts(self.members, service, "service docker start")
 
     @section("5.2 engines", "Engines")
+    @observing()
     def engines(self) -> Table:
         """5.2: show version, storage and limits of every engine, with its warnings, and record the versions."""
         engines = client.engine_infos(self.members)
@@ -158,6 +161,7 @@ class DockerHosts(ChapterWithApps):
         return DeployedApp(self.site, app_of(self.site, self.APP), gated=True).run(self.mode, self.members.approval)
 
     @section("5.3 running", "Every instance has its container")
+    @observing()
     def running(self) -> CheckResult:
         """5.3, check: the app has all its instances, and each runs in a container on its host."""
         return self._check_app(
@@ -166,11 +170,13 @@ class DockerHosts(ChapterWithApps):
         )
 
     @section("5.3 ps", "The containers of each host")
+    @observing()
     def ps(self) -> Table:
         """5.3: show `docker ps` of every host, compared with Marathon's tasks."""
         return tables.containers_table(self.members, self._tasks_if_known())
 
     @section("5.3 logs", "Output of the containers")
+    @observing()
     def logs(self) -> Table:
         """5.3: show the last lines that each container of the app printed."""
         tasks = self._tasks_if_known()
@@ -179,6 +185,7 @@ class DockerHosts(ChapterWithApps):
         return Table(lines, f"docker logs of {self._name}{unknown}", logs=("last lines",))
 
     @section("5.3 log", "They print the time")
+    @observing()
     def times(self) -> CheckResult:
         """5.3, check: each container of the app prints the time, as in the document."""
         return self._check_app(
@@ -193,6 +200,7 @@ class DockerHosts(ChapterWithApps):
         return super().own_apps()
 
     @section("5.3 findings", "Known failures")
+    @observing()
     def findings(self) -> Findings:
         """Look for known container failures in the logs and on the disks. The document has no such section."""
         return diagnose.explain(self.site, self.members)

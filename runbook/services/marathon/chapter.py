@@ -15,6 +15,7 @@ from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
 from runbook.events import emit
 from runbook.facts import Found, Missing
+from runbook.facts.cache import observing
 from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
@@ -129,6 +130,7 @@ class MarathonChapter(ChapterWithApps):
         return all(isinstance(package, Found) and package.value.version == marathon.version for package in packages)
 
     @section("4.1 versions", "Installed versions")
+    @observing()
     def installed(self) -> Table:
         """4.1: return the installed package version of each host, and record it.
 

@@ -14,6 +14,7 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, StepFailed
 from runbook.facts import HostFacts, Unknown
+from runbook.facts.cache import observing
 from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import ProgramVersion
@@ -154,6 +155,7 @@ class MesosMasters(MesosChapter):
         return self._install("mesos_master", lambda: self._roll(upgrade=True))
 
     @section("2.1 versions", "Installed versions")
+    @observing()
     def installed(self) -> Table:
         """Return the versions of the package and of mesos-master on each host, and which services start at boot."""
         return self._versions()
@@ -231,6 +233,7 @@ class MesosMasters(MesosChapter):
         )
 
     @section("2.2.7 files", "Log files")
+    @observing()
     def log_files(self) -> Table:
         """Return the files to which mesos-master.INFO, WARNING and ERROR link."""
         return logs.links(self.members, self._logs, self.program)
@@ -263,6 +266,7 @@ class MesosMasters(MesosChapter):
         return logs.last_lines(self.members, self.site.syslog.log_dir, syslog.programs_of(self.site), lines)
 
     @section("2.2.7 election", "Log lines of the election")
+    @observing()
     def election_lines(self) -> CheckResult:
         """Check that every master's current log names the leader, and that one log shows the registry's recovery."""
         return self.check("the log of every master shows the election", self._election, deadline=150.0)
@@ -352,6 +356,7 @@ class MesosSlaves(MesosChapter):
         return self._install("mesos_slave", lambda: slaves.roll_out(self.site, self.members, upgrade=True))
 
     @section("3.1 versions", "Installed versions")
+    @observing()
     def installed(self) -> Table:
         """Return the versions of the package and of mesos-slave on each host, and which services start at boot."""
         return self._versions()
@@ -375,16 +380,19 @@ class MesosSlaves(MesosChapter):
         return slaves.roll_out(self.site, self.members, recent=foreseen if is_recent else None)
 
     @section("3.2 registration", "Every slave is registered")
+    @observing()
     def registered(self) -> CheckResult:
         """Check that the leader lists every slave as active, and that the log of each slave confirms this."""
         return self.check("every slave is registered", lambda: slaves.registration(self.members), deadline=90.0)
 
     @section("3.2 files", "Log files")
+    @observing()
     def log_files(self) -> Table:
         """Return the files to which mesos-slave.INFO, WARNING and ERROR link."""
         return logs.links(self.members, self._logs, self.log_name)
 
     @section("3.2 log", "Log lines of the registration")
+    @observing()
     def registration_lines(self) -> Table:
         """Return the log lines about the registration that the document shows, from the current log of each slave."""
         return logs.milestones_table(self.members, self._logs, self.log_name, REGISTRATION)

@@ -8,6 +8,7 @@ from IPython.display import display
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
+from runbook.facts.cache import observing
 from runbook.facts.containers import AllContainers
 from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
@@ -98,11 +99,13 @@ class MySql(ChapterWithApps):
         return result
 
     @section("6.4", "Where it runs")
+    @observing()
     def runs(self) -> CheckResult:
         """6.4, check: the task is healthy, on the host with the data, in a container that matches the app."""
         return self.check(f"MySQL runs on {self._host_name}", lambda: checks.runs(self.hosts()))
 
     @section("6.4.1", "Clients")
+    @observing()
     def clients_agree(self) -> CheckResult:
         """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data."""
         return self.check(
@@ -111,6 +114,7 @@ class MySql(ChapterWithApps):
         )
 
     @section("6.4.1 databases", "show databases")
+    @observing()
     def databases(self) -> Table:
         """6.4.1: show the databases that each client sees."""
         return if_available(self.mode, lambda: tables.databases_table(self._clients()))

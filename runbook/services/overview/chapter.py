@@ -12,6 +12,7 @@ from IPython.display import display
 from runbook.chapter import Chapter, section
 from runbook.errors import DriftFound
 from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.cache import observing
 from runbook.facts.containers import AllContainers, RunningContainers
 from runbook.facts.files import matching_files
 from runbook.facts.host import FactBatch
@@ -125,6 +126,7 @@ class Overview(Chapter):
         return Topology(self.site)
 
     @section("0", "Preflight: are the hosts ready?")
+    @observing()
     def preflight(self) -> preflight.Preflight:
         """Check that every selected host is ready for its roles. A problem fails the section in every mode.
 
@@ -143,6 +145,7 @@ class Overview(Chapter):
         return result
 
     @section("0.2", "Addresses of the hosts")
+    @observing()
     def addresses(self) -> Table:
         """0.2: the addresses that each host has, compared with its address in the parameters."""
         rows = []
@@ -160,6 +163,7 @@ class Overview(Chapter):
         return Table(frame, "addresses (IPv4)", states=("state",))
 
     @section("0.3", "Versions")
+    @observing()
     def software(self) -> Table:
         """0.3: the versions of the software on every host, which are also recorded."""
         rows = []
@@ -170,6 +174,7 @@ class Overview(Chapter):
         return Table(pd.DataFrame(rows, columns=["host", *SOFTWARE]), "software", states=SOFTWARE)
 
     @section("0.3 leftovers", "Leftovers of a manual installation")
+    @observing()
     def leftovers(self) -> Table:
         """Files and containers of a manual installation that this runbook does not use, and how to remove them."""
         return leftovers.table(self.site, self.hosts())

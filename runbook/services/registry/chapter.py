@@ -10,6 +10,7 @@ import pandas as pd
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.facts import Unknown
+from runbook.facts.cache import observing
 from runbook.facts.containers import RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Findings
@@ -97,6 +98,7 @@ class RegistryChapter(ChapterWithApps):
     # 7.2
 
     @section("7.2 present", "Registries that Docker trusts")
+    @observing()
     def trusts(self) -> Table:
         """7.2: show which registries Docker trusts on each host, and where that is configured."""
         return trust.table(self.site, self._trusts(), self._ca)
@@ -128,6 +130,7 @@ class RegistryChapter(ChapterWithApps):
         return one_at_a_time(self.dockers, trust_steps, trusts, "trust in the registry")
 
     @section("7.2 trust", "The running Docker trusts the registry")
+    @observing()
     def trusted(self) -> CheckResult:
         """7.2, check: the running Docker of every host trusts the registry as the parameters require."""
         return check_selected(
@@ -153,11 +156,13 @@ class RegistryChapter(ChapterWithApps):
     # 7.4
 
     @section("7.4.1", "Container")
+    @observing()
     def up(self) -> CheckResult:
         """7.4.1, check: the container is running."""
         return self.check("the registry's container is running", self._up, deadline=30.0)
 
     @section("7.4.2", "Log")
+    @observing()
     def log(self, lines: int = 8) -> Table:
         """7.4.2: show the last lines of the registry's log."""
         name = self.site.registry.container

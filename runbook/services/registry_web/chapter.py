@@ -8,6 +8,7 @@ import pandas as pd
 
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
+from runbook.facts.cache import observing
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
@@ -62,6 +63,7 @@ class RegistryWeb(Chapter):
         return self._members.apply([steps.container(self.site)], name="docker run")
 
     @section("8.2 pages", "Addresses")
+    @observing()
     def pages(self) -> Table:
         """8.2: show the address of each web UI, its image and state, and the registry that it queries."""
         rows = []

@@ -9,6 +9,7 @@ import pandas as pd
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.cache import observing
 from runbook.facts.files import DirectoryEntries, FileText
 from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Findings
@@ -97,6 +98,7 @@ class ZooKeeper(Chapter):
         return self._members.apply(lambda host: settings(self.site, host), name="zoo.cfg")
 
     @section("2.2.2 foreign", "Foreign settings")
+    @observing()
     def foreign_settings(self) -> Findings:
         """Return the zoo.cfg settings and Java properties that are not in the parameters, and the foreign changes of
         the member's other files (`MemberFiles`).
@@ -228,6 +230,7 @@ class ZooKeeper(Chapter):
         return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))
 
     @section("1.2 logs", "Last lines of each log")
+    @observing()
     def logs(self, lines: int = _LINES) -> Table:
         """Return the newest log of each member, and its last lines."""
         directory = self.site.zookeeper.log_dir
@@ -239,6 +242,7 @@ class ZooKeeper(Chapter):
         return Table(frame, f"the newest log in {directory}", logs=("last lines",))
 
     @section("1.3", "Why ZooKeeper does not start")
+    @observing()
     def diagnose(self) -> Findings:
         """Return why ZooKeeper does not start or serve on each host. Changes nothing."""
         return self._find_causes()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -15,16 +15,22 @@ from runbook import chapter
 from runbook.chapter import Chapter, section
 from runbook.errors import GateRefused, SecretError
 from runbook.facts import Unknown
+from runbook.facts.cache import observing
+from runbook.facts.fact import Fetched
 from runbook.facts.files import FileText
+from runbook.facts.host import FactBatch, HostFacts
+from runbook.facts.processes import Process
 from runbook.facts.system import ReaderId
+from runbook.facts.units import Unit, UnitState
 from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.engine.ahead import fetch_ahead
 from runbook.remote.modes import Mode, Status
 from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.scope import Scope
 from runbook.site import HostParameters, Site
-from runbook.steps import Command, Lines
+from runbook.steps import Command, Lines, Service
 
 COMMAND = Command("old fact", "grep -q old fact", "echo old > fact")
 
@@ -61,6 +67,11 @@ class Expecting(Reader):
 
 class Shipped(Reader):
     _announces_changes = True
+
+    @section("table", "Table")
+    @observing()
+    def table(self) -> str:
+        return self.text()
 
 
 Begin = Callable[..., Reader]
@@ -169,6 +180,30 @@ def test_an_apply_finds_in_kept_facts_that_nothing_is_to_do(begin: Begin, fleet:
     assert reader.step() is Status.OK
     assert "read_at" in journal.read(reader.directory / journal.NAME)[-1]
     assert reader.read("2") == "new"
+
+
+def test_in_an_apply_only_a_section_that_observes_gets_kept_facts(begin: Begin, fleet: Fleet) -> None:
+    reader = begin("apply", kind=Shipped)
+    assert (reader.table(), reader.read("2")) == ("old", "new")
+
+
+def test_after_a_change_a_section_that_observes_reads_afresh(begin: Begin) -> None:
+    reader = begin("apply", kind=Shipped)
+    begin_change("marathon", "app /a")
+    assert reader.table() == "new"
+
+
+def test_a_unit_is_fetched_ahead_with_its_process_and_file() -> None:
+    unit = UnitState("loaded", "active", main_pid=7, fragment="/etc/systemd/system/a.service")
+    executions = []
+
+    def fetch(batches: Sequence[FactBatch]) -> dict[FactBatch, Fetched]:
+        executions.append([fact for batch in batches for fact in batch.facts])
+        output = f"LoadState={unit.load}\nActiveState={unit.active}\nMainPID=7\nFragmentPath={unit.fragment}\n"
+        return {batch: Fetched(0, output) if batch.kind is Unit else Fetched(1) for batch in batches}
+
+    fetch_ahead(HostFacts(fetch), [Service("a"), "a script"])
+    assert executions == [[Unit("a")], [Process(7), FileText(unit.fragment)]]
 
 
 def test_an_apply_of_a_users_chapter_plans_from_a_fresh_reading(begin: Begin) -> None:
