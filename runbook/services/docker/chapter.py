@@ -14,6 +14,7 @@ from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.facts.cache import observing
 from runbook.facts.containers import AllContainers, RunningContainers
 from runbook.facts.docker import DockerInfo
+from runbook.facts.images import ListedImages
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
@@ -29,6 +30,7 @@ from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
+from runbook.services.versions.docker_package import docker_packages
 from runbook.services.versions.order import review_route
 from runbook.site import HostParameters
 from runbook.site.app_chapters import CLOCK, demonstrates
@@ -65,7 +67,7 @@ class DockerHosts(ChapterWithApps):
             return
         site = self.site
         yield from (steps.install(site, host), *steps.drift(site), steps.service(site))
-        yield from (DockerInfo(), RunningContainers(), AllContainers())
+        yield from (*docker_packages(), DockerInfo(), RunningContainers(), AllContainers(), ListedImages())
         if "mesos_slave" in host.roles:
             yield from slaves.usual_reads(site, host)
 
