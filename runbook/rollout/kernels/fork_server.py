@@ -327,8 +327,10 @@ def main() -> None:
     """Run the server on the socket whose descriptor is the first argument. The others name what to preload."""
     inherited: list[str] = []
     atexit.register(_spare_modules, inherited)  # the first handler runs last
+    gc.disable()  # imports leave next to no garbage
     with prepare() as control:
         request = serve(control, sys.argv[2:])
+    gc.enable()
     if request is not None:
         inherited += sys.modules.keys() - {"__main__", "builtins", "sys"}
         run_kernel(request)
