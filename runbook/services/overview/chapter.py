@@ -116,6 +116,8 @@ class Overview(Chapter):
     title = "Overview"
 
     def expected_reads(self, host: HostParameters) -> Iterator[object]:
+        if self.may_act:  # preflight begins with a script, after which an apply reads again
+            return
         yield from (*usual_facts(self.site, host), *HostVersions.needed_facts(self.site), _MESOS, _DOCKER)
         if "docker" in host.roles:
             yield from (Unit("docker"), RunningContainers(), AllContainers())
