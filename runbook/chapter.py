@@ -49,7 +49,6 @@ from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
 from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
-from runbook.remote.engine.ahead import fetch_ahead
 from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
@@ -441,7 +440,7 @@ class Chapter(metaclass=OpensParameterFile):
     def expected_reads(self, host: HostParameters) -> Iterable[object]:
         """Yield facts and steps that the sections will probably need on a host. No chapter has to.
 
-        Where the chapter keeps its facts, these are fetched together when the first section starts.
+        Where the chapter keeps its facts, these are fetched in one execution when the first section starts.
         """
         return ()
 
@@ -488,24 +487,16 @@ class Chapter(metaclass=OpensParameterFile):
     def _diagnose(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         return self.explain_failure(section, error)
 
-    @property
-    def _announces_changes(self) -> bool:
-        """Whether each change passes `begin_change`. A user's chapter may change a host by any means."""
-        return type(self).__module__.startswith("runbook.services.")
-
     def _keep_facts(self) -> None:
-        """In the first section, open the cache if all sections run without a pause."""
+        """In the first section, open the cache if all sections run without a pause and change nothing."""
         expects = type(self).expected_reads is not Chapter.expected_reads
-        if len(self._sections) > 1 or not is_batch() or not (self.number.isdecimal() or expects):
+        if len(self._sections) > 1 or self.may_act or not is_batch() or not (self.number.isdecimal() or expects):
             return
-        serves_apply = self.mode is Mode.APPLY and self._announces_changes
-        if self.may_act and not serves_apply:
-            return
-        cache.open(serves_apply)
+        cache.open()
         if expects and not (self._scope.first or self._scope.last):  # a range needs only some of them
-            hosts = self.hosts().selected()
-            members = {host.name: host for host in hosts}
-            hosts.examine(lambda host: fetch_ahead(host, self.expected_reads(members[host.name])))
+            from runbook._released.steps import read_ahead
+
+            read_ahead(self.hosts().selected(), self.expected_reads)
 
     # closing and recording
 
@@ -572,9 +563,8 @@ class Chapter(metaclass=OpensParameterFile):
         if event["event"] == "progress":
             self._channel.send(event)
             return
-        if event["event"] in (changing.EVENT, "gate"):
-            cache.close()
         if event["event"] == changing.EVENT:
+            cache.close()
             self._recording.check_lock()
         if section is not None:
             with self._adding:  # hosts emit from several threads

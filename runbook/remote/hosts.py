@@ -18,7 +18,6 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
-from runbook.facts.cache import cache
 from runbook.facts.files import FileText, text_of
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote.checks import CheckOutcome, Precondition, require
@@ -172,8 +171,6 @@ class Hosts:
         """
 
         def run_on(host: HostParameters) -> Output:
-            if self.mode is Mode.APPLY:  # the script of an active check may write something
-                cache.forget(self.session(host.name))
             sent, began = time.time(), time.monotonic()
             try:
                 transcript = self._fleet.sessions[host.name].execute([Piece("0", question(script))], began + deadline)

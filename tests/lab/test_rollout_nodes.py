@@ -64,14 +64,6 @@ def test_versions_of_all_software_are_recorded(rolled_out: Rollouts) -> None:
 
 
 @pytest.mark.parametrize("chapter", NOTEBOOKS)
-def test_verify_uses_kept_facts(rolled_out: Rollouts, chapter: int) -> None:
+def test_verify_reads_ahead_and_apply_does_not(rolled_out: Rollouts, chapter: int) -> None:
     assert any("read_at" in end for end in rolled_out["verify", chapter].having("section_finished"))
-
-
-@pytest.mark.parametrize("chapter", NOTEBOOKS)
-def test_after_a_change_an_apply_uses_no_kept_facts(rolled_out: Rollouts, chapter: int) -> None:
-    for rollout in ("first", "second"):
-        entries = rolled_out[rollout, chapter]
-        changed = min((entry["time"] for entry in entries.having("change_started")), default=None)
-        starts = zip(entries.having("section_started"), entries.having("section_finished"), strict=True)
-        assert not any("read_at" in end for start, end in starts if changed and start["time"] > changed)
+    assert not any("read_at" in end for end in rolled_out["second", chapter].having("section_finished"))

@@ -23,8 +23,9 @@ MAX_RECONNECTS = 2
 
 
 def host_facts(session: SshSession, mode: Mode) -> HostFacts:
-    """Begin a reading of a host. A fact may come from the cache; in mode `apply` only while `observing`."""
-    return HostFacts(partial(fetch, session), session.name, cache.of(session, fresh=mode is Mode.APPLY))
+    """Begin a reading of a host. In mode `apply` every fact is fresh; otherwise it may come from the cache."""
+    kept = None if mode is Mode.APPLY else cache.of(session)
+    return HostFacts(partial(fetch, session), session.name, kept)
 
 
 def script_of(batch: FactBatch) -> str:

@@ -17,7 +17,6 @@ from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import emit_progress
-from runbook.facts.cache import cache
 from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
 from runbook.remote.changing import begin_change
@@ -197,37 +196,13 @@ class HostRun:
                 run.step = newer.get(run.step.label, run.step)
         if untouched:
             self._began = time.monotonic()
-        if self.mode is Mode.APPLY and cache.serves_apply and self._accept_from_kept_facts():
-            return
         self._probe()
         if self._add_guards():
             self._probe()
         for run in self._left:
-            run.step = self._with_choice(run.step)
+            if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
+                run.step = run.step.with_choice(chosen)
         self._plan()
-
-    def _with_choice(self, step: Step) -> Step:
-        chosen = self.choices.fixed.get(of_step(self.host, step.label))
-        return step.with_choice(chosen) if chosen else step
-
-    def _accept_from_kept_facts(self) -> bool:
-        """Set all results if the chapter's facts show that no step has anything to do, and return whether they do.
-
-        Otherwise the cache is closed, and nothing of this plan remains: a change or an error needs a fresh reading.
-        A step without a change needs no guards.
-        """
-        self._probe(kept=True)
-        try:
-            changes = [replace(run, step=self._with_choice(run.step)).plan() for run in self._left]
-        except StepFailed:
-            changes = None
-        if changes is None or any(change and not change.kept for change in changes):
-            cache.close()
-            return False
-        for run, change in zip(self._left, changes, strict=True):
-            run.change = change
-            self._accept(run)
-        return True
 
     def _add_guards(self) -> bool:
         """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
@@ -351,11 +326,10 @@ class HostRun:
     def _changes(self, run: _StepRun) -> bool:
         return run in self._wave and run.pending is not None
 
-    def _fetching(self, runs: Sequence[_StepRun], kept: bool = False) -> PendingFacts:
-        """Begin a new reading of the host, with the facts of these steps. With `kept`, it reads as a plan does."""
+    def _fetching(self, runs: Sequence[_StepRun]) -> PendingFacts:
+        """Begin a new reading of the host, with the facts of these steps."""
         needed = (fact for run in runs for fact in run.step.needed_facts)
-        host = host_facts(self.session, Mode.PLAN if kept else self.mode)
-        return PendingFacts(host, needed, runs[0].index if runs else 0)
+        return PendingFacts(host_facts(self.session, self.mode), needed, runs[0].index if runs else 0)
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         ended = 0
@@ -371,9 +345,9 @@ class HostRun:
         backup = f"RUNBOOK_BACKUP={quote(state_path('backup', self.record))}\n"
         return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)
 
-    def _probe(self, exclusive: bool = False, kept: bool = False) -> None:
+    def _probe(self, exclusive: bool = False) -> None:
         """Probe the remaining steps. If the connection breaks, reconnect and probe again."""
-        fetching = self._fetching(self._left, kept)
+        fetching = self._fetching(self._left)
         pieces = fetching.pieces + [probe for run in self._left if (probe := run.probe).text != NO_PROBE]
         frames: dict[str, Frame] = {}
         if pieces or exclusive or not self._left:  # without any step, the execution still shows that the host answers

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property
 from typing import ClassVar
@@ -11,10 +11,6 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
-from runbook.facts.cache import observing
-from runbook.facts.containers import AllContainers, RunningContainers
-from runbook.facts.docker import DockerInfo
-from runbook.facts.images import ListedImages
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
@@ -30,7 +26,6 @@ from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.tables import tasks_of, tasks_table
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
-from runbook.services.versions.docker_package import docker_packages
 from runbook.services.versions.order import review_route
 from runbook.site import HostParameters
 from runbook.site.app_chapters import CLOCK, demonstrates
@@ -62,15 +57,6 @@ class DockerHosts(ChapterWithApps):
         """The hosts with the role docker."""
         return self.hosts("docker")
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if "docker" not in host.roles:
-            return
-        site = self.site
-        yield from (steps.install(site, host), *steps.drift(site), steps.service(site))
-        yield from (*docker_packages(), DockerInfo(), RunningContainers(), AllContainers(), ListedImages())
-        if "mesos_slave" in host.roles:
-            yield from slaves.usual_reads(site, host)
-
     # 5.1 and 5.2
 
     @section("5.1", "Install")
@@ -86,7 +72,6 @@ class DockerHosts(ChapterWithApps):
         return steps.apply_with_restarts(self.members, lambda host: (steps.install(self.site, host),), name)
 
     @section("5.2 unit", "The unit as systemd reads it")
-    @observing()
     def unit(self) -> Table:
         """5.2: show the unit that runs Docker, with its drop-ins, and whether it was edited."""
         return tables.units_table(self.site, self.members)
@@ -102,7 +87,6 @@ class DockerHosts(ChapterWithApps):
         return steps.apply_with_restarts(self.members, service, "service docker start")
 
     @section("5.2 engines", "Engines")
-    @observing()
     def engines(self) -> Table:
         """5.2: show version, storage and limits of every engine, with its warnings, and record the versions."""
         engines = client.engine_infos(self.members)
@@ -163,7 +147,6 @@ class DockerHosts(ChapterWithApps):
         return DeployedApp(self.site, app_of(self.site, self.APP), gated=True).run(self.mode, self.members.approval)
 
     @section("5.3 running", "Every instance has its container")
-    @observing()
     def running(self) -> CheckResult:
         """5.3, check: the app has all its instances, and each runs in a container on its host."""
         return self._check_app(
@@ -172,13 +155,11 @@ class DockerHosts(ChapterWithApps):
         )
 
     @section("5.3 ps", "The containers of each host")
-    @observing()
     def ps(self) -> Table:
         """5.3: show `docker ps` of every host, compared with Marathon's tasks."""
         return tables.containers_table(self.members, self._tasks_if_known())
 
     @section("5.3 logs", "Output of the containers")
-    @observing()
     def logs(self) -> Table:
         """5.3: show the last lines that each container of the app printed."""
         tasks = self._tasks_if_known()
@@ -187,7 +168,6 @@ class DockerHosts(ChapterWithApps):
         return Table(lines, f"docker logs of {self._name}{unknown}", logs=("last lines",))
 
     @section("5.3 log", "They print the time")
-    @observing()
     def times(self) -> CheckResult:
         """5.3, check: each container of the app prints the time, as in the document."""
         return self._check_app(
@@ -202,7 +182,6 @@ class DockerHosts(ChapterWithApps):
         return super().own_apps()
 
     @section("5.3 findings", "Known failures")
-    @observing()
     def findings(self) -> Findings:
         """Look for known container failures in the logs and on the disks. The document has no such section."""
         return diagnose.explain(self.site, self.members)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -15,7 +15,6 @@ from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
 from runbook.events import emit
 from runbook.facts import Found, Missing
-from runbook.facts.cache import observing
 from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
@@ -97,11 +96,6 @@ class MarathonChapter(ChapterWithApps):
         """The hosts that run Marathon."""
         return self.hosts("marathon")
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if "marathon" in host.roles:
-            yield InstalledPackage(self.site.marathon.package)
-            yield from (*steps.settings(self.site, host), *steps.drift(self.site), steps.service(self.site, host))
-
     # 4.1
 
     @section("4.1", "Upload and install the RPM")
@@ -130,7 +124,6 @@ class MarathonChapter(ChapterWithApps):
         return all(isinstance(package, Found) and package.value.version == marathon.version for package in packages)
 
     @section("4.1 versions", "Installed versions")
-    @observing()
     def installed(self) -> Table:
         """4.1: return the installed package version of each host, and record it.
 

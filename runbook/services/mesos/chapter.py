@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import ClassVar
@@ -14,8 +14,6 @@ from runbook.chapter import Chapter, section
 from runbook.concurrency import poll
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, StepFailed
 from runbook.facts import HostFacts, Unknown
-from runbook.facts.cache import observing
-from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import ProgramVersion
 from runbook.facts.units import NO_UNIT, Unit
@@ -96,14 +94,10 @@ class MesosChapter(Chapter):
         columns = ["host", f"package {package}", f"{self.program} --version", "started at boot"]
         return Table(pd.DataFrame(rows, columns=columns), "installed", states=(columns[1],))
 
-    @property
-    def _version_facts(self) -> list[AnyFact]:
-        return [InstalledPackage(self.site.mesos.package), ProgramVersion(self.program), *map(Unit, steps.ROLES)]
-
     def _installed(self, host: HostFacts) -> tuple[str, str, str]:
         """Return the versions of the package and of the program, and the units that start at boot."""
         installed, program = InstalledPackage(self.site.mesos.package), ProgramVersion(self.program)
-        host.load(self._version_facts)
+        host.load([installed, program, *map(Unit, steps.ROLES)])
         package, version = host.value(installed), host[program]
         if package is None:
             return "not installed", "", ""
@@ -137,15 +131,6 @@ class MesosMasters(MesosChapter):
     parameters = MesosChapter.parameters | {"active_checks"}
     program = MASTER
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        site = self.site
-        if syslog.ROLES.intersection(host.roles):
-            yield from syslog.steps(site)
-        if "mesos_master" in host.roles:
-            yield from (*steps.install(site), *self._version_facts)
-            yield from (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site))
-            yield from self._start_steps(host, leaderless=False)
-
     @section("2.1", "Install with yum")
     def install(self) -> ApplyResult:
         """Install the package from the hosts' yum repository; neither service can start before it is configured.
@@ -155,7 +140,6 @@ class MesosMasters(MesosChapter):
         return self._install("mesos_master", lambda: self._roll(upgrade=True))
 
     @section("2.1 versions", "Installed versions")
-    @observing()
     def installed(self) -> Table:
         """Return the versions of the package and of mesos-master on each host, and which services start at boot."""
         return self._versions()
@@ -233,7 +217,6 @@ class MesosMasters(MesosChapter):
         )
 
     @section("2.2.7 files", "Log files")
-    @observing()
     def log_files(self) -> Table:
         """Return the files to which mesos-master.INFO, WARNING and ERROR link."""
         return logs.links(self.members, self._logs, self.program)
@@ -266,7 +249,6 @@ class MesosMasters(MesosChapter):
         return logs.last_lines(self.members, self.site.syslog.log_dir, syslog.programs_of(self.site), lines)
 
     @section("2.2.7 election", "Log lines of the election")
-    @observing()
     def election_lines(self) -> CheckResult:
         """Check that every master's current log names the leader, and that one log shows the registry's recovery."""
         return self.check("the log of every master shows the election", self._election, deadline=150.0)
@@ -341,11 +323,6 @@ class MesosSlaves(MesosChapter):
     program = SLAVE
     _foreseen: Mapping[str, forecast.Forecast] | None = None
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if "mesos_slave" in host.roles:
-            yield from (*steps.install(self.site), *self._version_facts)
-            yield from slaves.usual_reads(self.site, host)
-
     @section("3.1", "Install")
     def install(self) -> ApplyResult:
         """Install the package on slaves that do not have it yet. It contains both mesos-master and mesos-slave.
@@ -356,7 +333,6 @@ class MesosSlaves(MesosChapter):
         return self._install("mesos_slave", lambda: slaves.roll_out(self.site, self.members, upgrade=True))
 
     @section("3.1 versions", "Installed versions")
-    @observing()
     def installed(self) -> Table:
         """Return the versions of the package and of mesos-slave on each host, and which services start at boot."""
         return self._versions()
@@ -380,19 +356,16 @@ class MesosSlaves(MesosChapter):
         return slaves.roll_out(self.site, self.members, recent=foreseen if is_recent else None)
 
     @section("3.2 registration", "Every slave is registered")
-    @observing()
     def registered(self) -> CheckResult:
         """Check that the leader lists every slave as active, and that the log of each slave confirms this."""
         return self.check("every slave is registered", lambda: slaves.registration(self.members), deadline=90.0)
 
     @section("3.2 files", "Log files")
-    @observing()
     def log_files(self) -> Table:
         """Return the files to which mesos-slave.INFO, WARNING and ERROR link."""
         return logs.links(self.members, self._logs, self.log_name)
 
     @section("3.2 log", "Log lines of the registration")
-    @observing()
     def registration_lines(self) -> Table:
         """Return the log lines about the registration that the document shows, from the current log of each slave."""
         return logs.milestones_table(self.members, self._logs, self.log_name, REGISTRATION)

@@ -24,7 +24,6 @@ import pandas as pd
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.facts import Found, HostFacts, Unknown
-from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of
 from runbook.facts.logs import JournalLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
@@ -185,7 +184,7 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
 
     def foresee(facts: HostFacts) -> Forecast:
         host = members[facts.name]
-        facts.load(forecast_facts(site, host))
+        facts.load([*_service(site, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
         state = _slave_state(site, host) if _runs(site, facts) else None
         return forecast_host(site, host, facts, state, tasks)
 
@@ -223,11 +222,6 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
     """
     states = run_concurrently(partial(_slave_state, site), hosts, name="slave")
     return {host.name: answer for host, answer in zip(hosts, states, strict=True) if answer is not None}
-
-
-def forecast_facts(site: Site, host: HostParameters) -> list[AnyFact]:
-    """Return the facts with which the forecast for a host begins."""
-    return [*_service(site, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS]
 
 
 def _service(site: Site, host: HostParameters) -> Step:

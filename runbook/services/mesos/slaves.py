@@ -36,7 +36,7 @@ from runbook.services.mesos.flags import (
     running_slave_flags,
     runs_docker,
 )
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecast_facts, forecasts, slave_states
+from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
 from runbook.services.mesos.guards import INTERRUPT
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
@@ -164,12 +164,6 @@ def gated(service: Service, forecast: Forecast, destructive: bool = False) -> Se
     if interruption := forecast.interruption(destructive):
         return replace(service, gate=INTERRUPT, consequence=interruption, gates_start=True)
     return service
-
-
-def usual_reads(site: Site, host: HostParameters) -> Sequence[object]:
-    """Return the facts and steps that `roll_out` probably needs on a host, for `Chapter.expected_reads`."""
-    settings = steps.slave_settings(site, host, docker=True)
-    return (*forecast_facts(site, host), *settings, *steps.drift(site, SLAVE), steps.slave_service(site, host))
 
 
 def start_steps(

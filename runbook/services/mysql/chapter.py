@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from IPython.display import display
 
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
-from runbook.facts.cache import observing
-from runbook.facts.containers import AllContainers
 from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
 from runbook.remote.engine.step import Step
@@ -21,15 +19,13 @@ from runbook.remote.ssh.routes import route_note
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.recovery import KILL
-from runbook.services.mesos.flags import SLAVE, flag_source
-from runbook.services.mysql import checks, data_version, diagnose, steps, tables
+from runbook.services.mysql import checks, diagnose, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
-from runbook.site import HostParameters
 from runbook.steps.images import apply_images
 from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
@@ -53,11 +49,6 @@ class MySql(ChapterWithApps):
 
     def examine_site(self) -> None:
         self.site.image(self.site.mysql.image)
-
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if host.name == self._host_name:
-            yield from (*self._preparation(), AllContainers(), *data_version.facts_of(self.site.mysql.volume))
-            yield from flag_source(SLAVE, self.site).needed_facts
 
     @section("6.1", "Image, data directory, passwords")
     def prepare(self) -> ApplyResult:
@@ -99,13 +90,11 @@ class MySql(ChapterWithApps):
         return result
 
     @section("6.4", "Where it runs")
-    @observing()
     def runs(self) -> CheckResult:
         """6.4, check: the task is healthy, on the host with the data, in a container that matches the app."""
         return self.check(f"MySQL runs on {self._host_name}", lambda: checks.runs(self.hosts()))
 
     @section("6.4.1", "Clients")
-    @observing()
     def clients_agree(self) -> CheckResult:
         """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data."""
         return self.check(
@@ -114,7 +103,6 @@ class MySql(ChapterWithApps):
         )
 
     @section("6.4.1 databases", "show databases")
-    @observing()
     def databases(self) -> Table:
         """6.4.1: show the databases that each client sees."""
         return if_available(self.mode, lambda: tables.databases_table(self._clients()))

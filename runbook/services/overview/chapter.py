@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import pandas as pd
@@ -12,14 +12,12 @@ from IPython.display import display
 from runbook.chapter import Chapter, section
 from runbook.errors import DriftFound
 from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.cache import observing
-from runbook.facts.containers import AllContainers, RunningContainers
+from runbook.facts.containers import AllContainers
 from runbook.facts.files import matching_files
 from runbook.facts.host import FactBatch
 from runbook.facts.logs import MatchingLines
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import OS_RELEASE, ProgramVersion, Uname, os_release
-from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
@@ -27,9 +25,9 @@ from runbook.remote.modes import Mode
 from runbook.services.common.machines import MachineReport, is_numeric
 from runbook.services.common.sections import check_selected
 from runbook.services.overview import leftovers, preflight
-from runbook.services.overview.host_report import has_zookeeper, usual_facts, zookeeper_script
-from runbook.services.versions.inventory import HostVersions, zookeeper_jar_version
-from runbook.site import HostParameters, Site
+from runbook.services.overview.host_report import has_zookeeper, zookeeper_script
+from runbook.services.versions.inventory import zookeeper_jar_version
+from runbook.site import Site
 from runbook.views.tables import Table
 from runbook.views.topology import Topology
 
@@ -115,20 +113,12 @@ class Overview(Chapter):
     number = "0"
     title = "Overview"
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if self.may_act:  # preflight begins with a script, after which an apply reads again
-            return
-        yield from (*usual_facts(self.site, host), *HostVersions.needed_facts(self.site), _MESOS, _DOCKER)
-        if "docker" in host.roles:
-            yield from (Unit("docker"), RunningContainers(), AllContainers())
-
     @section("0.1", "Topology")
     def topology(self) -> Topology:
         """0.1: the services of the cluster, their connections, and the hosts, as in the parameters."""
         return Topology(self.site)
 
     @section("0", "Preflight: are the hosts ready?")
-    @observing()
     def preflight(self) -> preflight.Preflight:
         """Check that every selected host is ready for its roles. A problem fails the section in every mode.
 
@@ -147,7 +137,6 @@ class Overview(Chapter):
         return result
 
     @section("0.2", "Addresses of the hosts")
-    @observing()
     def addresses(self) -> Table:
         """0.2: the addresses that each host has, compared with its address in the parameters."""
         rows = []
@@ -165,7 +154,6 @@ class Overview(Chapter):
         return Table(frame, "addresses (IPv4)", states=("state",))
 
     @section("0.3", "Versions")
-    @observing()
     def software(self) -> Table:
         """0.3: the versions of the software on every host, which are also recorded."""
         rows = []
@@ -176,7 +164,6 @@ class Overview(Chapter):
         return Table(pd.DataFrame(rows, columns=["host", *SOFTWARE]), "software", states=SOFTWARE)
 
     @section("0.3 leftovers", "Leftovers of a manual installation")
-    @observing()
     def leftovers(self) -> Table:
         """Files and containers of a manual installation that this runbook does not use, and how to remove them."""
         return leftovers.table(self.site, self.hosts())

@@ -100,7 +100,7 @@ def ask(site: Site, host: HostParameters, hosts: Hosts) -> HostReport:
     output, facts = hosts.only(host.name).run(timed(":"))[host.name], hosts.reading(host.name)
     if not output.ok:
         return HostReport(host, output, facts, {})
-    facts.load(usual_facts(site, host))
+    facts.load(_usual_facts(site, host))
     ports = sorted(set(site.listening(host).values()))
     try:
         answers = run_concurrently(lambda port: _answers(host.address, port), ports)
@@ -149,8 +149,7 @@ def has_zookeeper(site: Site, host: HostFacts) -> bool:
     return script is not None and script.kind == "file" and bool(script.mode & 0o111)
 
 
-def usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
-    """Yield the facts with which the report of a host begins."""
+def _usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
     yield from (ReaderId(), OS_RELEASE, Capacity(), SystemState(), FIREWALLD, ListeningSockets())
     yield from map(ProgramPath, (*TOOLS, "rpm", "yum", "ss", "java", "docker"))
     yield from (*MACHINE_FACTS, *NAME_FACTS, *map(Disk, required_space(site, host)))

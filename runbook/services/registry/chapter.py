@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import islice
 
 import pandas as pd
@@ -10,9 +10,6 @@ import pandas as pd
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.facts import Unknown
-from runbook.facts.cache import observing
-from runbook.facts.containers import RunningContainers
-from runbook.facts.docker import DockerInfo
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
@@ -82,12 +79,6 @@ class RegistryChapter(ChapterWithApps):
         """The hosts that push to the registry and pull from it."""
         return self.hosts("docker")
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if "docker" in host.roles:
-            yield from (*Trust.needed_facts(self.site.registry_address or ""), DockerInfo(), RunningContainers())
-        if "registry" in host.roles:
-            yield from (steps.image(self.site), *self._container_steps())
-
     # 7.1
 
     @section("7.1", "Image of the registry")
@@ -98,7 +89,6 @@ class RegistryChapter(ChapterWithApps):
     # 7.2
 
     @section("7.2 present", "Registries that Docker trusts")
-    @observing()
     def trusts(self) -> Table:
         """7.2: show which registries Docker trusts on each host, and where that is configured."""
         return trust.table(self.site, self._trusts(), self._ca)
@@ -130,7 +120,6 @@ class RegistryChapter(ChapterWithApps):
         return one_at_a_time(self.dockers, trust_steps, trusts, "trust in the registry")
 
     @section("7.2 trust", "The running Docker trusts the registry")
-    @observing()
     def trusted(self) -> CheckResult:
         """7.2, check: the running Docker of every host trusts the registry as the parameters require."""
         return check_selected(
@@ -156,13 +145,11 @@ class RegistryChapter(ChapterWithApps):
     # 7.4
 
     @section("7.4.1", "Container")
-    @observing()
     def up(self) -> CheckResult:
         """7.4.1, check: the container is running."""
         return self.check("the registry's container is running", self._up, deadline=30.0)
 
     @section("7.4.2", "Log")
-    @observing()
     def log(self, lines: int = 8) -> Table:
         """7.4.2: show the last lines of the registry's log."""
         name = self.site.registry.container

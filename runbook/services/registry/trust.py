@@ -25,7 +25,6 @@ import pandas as pd
 
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.docker import DockerInfo, daemon_json, daemon_options
-from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest, FileText, text_of
 from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
@@ -34,7 +33,6 @@ from runbook.services.common.versions import version_numbers
 from runbook.services.docker.client import SETTINGS, DaemonState
 from runbook.services.docker.restart import QUERY
 from runbook.services.docker.steps import REGISTRY_DROP_IN
-from runbook.services.docker.workload import AWAITED
 from runbook.site import Site
 from runbook.views.tables import Table
 
@@ -80,15 +78,11 @@ class Trust(DaemonState):
     by_shell: bool = False
     ca: str = ""
 
-    @staticmethod
-    def needed_facts(address: str) -> list[AnyFact]:
-        """Return the facts with which `for_registry` begins."""
-        return [*QUERY.needed_facts, *map(FileText, (SETTINGS, DROPIN, AWAITED)), _ca_digest(address)]
-
     @classmethod
     def for_registry(cls, host: HostFacts, address: str) -> Trust:
         """Read a host, for the registry at `address` (HOST:PORT). Raises StepFailed if its unit is unknown."""
-        host.load(cls.needed_facts(address))
+        ca = FileDigest(f"{CERTIFICATES}/{address}/ca.crt")
+        host.load([*QUERY.needed_facts, FileText(SETTINGS), FileText(DROPIN), ca])
         launch = replace(QUERY, without=DROPIN).read(host)
         launch.require_known()
         state = cls.of(host)
@@ -110,7 +104,7 @@ class Trust(DaemonState):
             reported=host.need(DockerInfo()).insecure_registries if state.version else None,
             arguments=insecure_flags(launch.process.arguments if launch.process else ()),
             by_shell=is_wrapped or PurePosixPath("".join(split_words(command)[:1])).name in _SHELLS,
-            ca=host.value(_ca_digest(address)) or "",
+            ca=host.value(ca) or "",
         )
 
     @property
@@ -129,10 +123,6 @@ class Trust(DaemonState):
         if self.reported is not None:
             return self.reported
         return tuple(dict.fromkeys((*self.arguments, *(self.listed or ()))))
-
-
-def _ca_digest(address: str) -> FileDigest:
-    return FileDigest(f"{CERTIFICATES}/{address}/ca.crt")
 
 
 def _added(host: HostFacts) -> tuple[str, ...] | None:

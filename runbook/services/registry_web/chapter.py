@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pandas as pd
 
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
-from runbook.facts.cache import observing
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.hosts import Hosts
@@ -19,7 +16,7 @@ from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, diagnose, steps
 from runbook.services.registry_web.client import web_ui
-from runbook.site import HostParameters, Site
+from runbook.site import Site
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
 
@@ -44,10 +41,6 @@ class RegistryWeb(Chapter):
     def examine_site(self) -> None:
         steps.variables(self.site)
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if "registry_web" in host.roles:
-            yield from (steps.image(self.site), steps.container(self.site))
-
     @section("8.1", "Image")
     def image(self) -> ApplyResult:
         """8.1: load the image from its archive, by its explicit tag. Raises ParameterError and ApplyFailed."""
@@ -63,7 +56,6 @@ class RegistryWeb(Chapter):
         return self._members.apply([steps.container(self.site)], name="docker run")
 
     @section("8.2 pages", "Addresses")
-    @observing()
     def pages(self) -> Table:
         """8.2: show the address of each web UI, its image and state, and the registry that it queries."""
         rows = []

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.daemons import daemon_processes, main_pid
-from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus, matching_files
 from runbook.facts.packages import InstalledPackage, installed_version
 from runbook.facts.processes import Process, Processes
@@ -70,12 +69,6 @@ def _installed(site: Site, host: HostFacts, component: Component) -> str:
     return version
 
 
-def is_installed(hosts: Hosts, component: Component, version: str) -> bool:
-    """Return whether every host is known to have this version of a component's package. It asks only rpm."""
-    versions = hosts.examine(lambda host: _installed(hosts.site, host, component))
-    return all(installed == version for installed in versions.values())
-
-
 def _maps(pid: int) -> FileText:
     return FileText(f"/proc/{pid}/maps")
 
@@ -123,17 +116,12 @@ class HostVersions:
     slave_program: str = ""
     default_work_dir: bool = False
 
-    @staticmethod
-    def needed_facts(site: Site) -> list[AnyFact]:
-        """Return the facts with which `read` begins."""
-        packages = (InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values())
-        return [*packages, *docker_packages(), *map(Unit, _UNITS.values()), Processes(), Clock(), _CGROUP_V2]
-
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> HostVersions:
         """Read the versions on a host. Raises FactUnknown, but not for rpm's failures."""
         packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
-        host.load(cls.needed_facts(site))
+        units = map(Unit, _UNITS.values())
+        host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])
         installed = {component: version for component in packages if (version := _installed(site, host, component))}
         processes = host.need(Processes()).processes
         pids = {role: pid for role, unit in _UNITS.items() if (pid := main_pid(host, unit)) in processes}

@@ -16,15 +16,7 @@ from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.versions import version_numbers
-from runbook.services.versions.inventory import (
-    EARLIER,
-    PACKAGED,
-    UNREADABLE,
-    HostVersions,
-    Inventory,
-    is_installed,
-    package_of,
-)
+from runbook.services.versions.inventory import EARLIER, PACKAGED, UNREADABLE, HostVersions, Inventory, package_of
 from runbook.services.versions.routes import GUIDE, Hop, is_older, line, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, unsupported
 from runbook.site import Role, Site
@@ -199,12 +191,12 @@ class UpgradeOrder:
 def review_route(hosts: Hosts, role: Role) -> Inventory:
     """Check the route to the versions of the parameters, if the package of a selected host with `role` differs.
 
-    `hosts`: all hosts of the site. Returns the versions of the selected hosts with the role; none if all have the
-    desired package. Raises CheckFailed if the hop is refused, except in verify mode.
+    `hosts`: all hosts of the site. Returns the versions of the selected hosts with the role. Raises CheckFailed if the
+    hop is refused, except in verify mode.
     """
     component, site = PACKAGED[role], hosts.site
     _, desired = package_of(site, component)
-    if desired is None or is_installed(hosts.having(role).selected(), component, desired):
+    if desired is None:
         return Inventory(site, {})
     selected = Inventory.ask(hosts.having(role).selected())
     if all(versions.installed.get(component) == desired for versions in selected.hosts.values()):

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 import pandas as pd
 
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.cache import observing
-from runbook.facts.files import DirectoryEntries, FileText
 from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
@@ -22,7 +18,6 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.fitting import RefusedSettings
-from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import install
@@ -66,12 +61,6 @@ class ZooKeeper(Chapter):
         if self.mode is not Mode.VERIFY and not self._is_included:
             refuse_split(self.site, self._running_members())
 
-    def expected_reads(self, host: HostParameters) -> Iterator[object]:
-        if "zookeeper" in host.roles:
-            site = self.site
-            yield from (*identity(site, host), *settings(site, host), *with_unit(site, service(site)))
-            yield from (*MemberFiles.needed_facts(site), FileText(ZK_FILE), DirectoryEntries(site.zookeeper.log_dir))
-
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:
         """Write /etc/mesos/zk on every host that is a member or looks up a leader.
@@ -98,7 +87,6 @@ class ZooKeeper(Chapter):
         return self._members.apply(lambda host: settings(self.site, host), name="zoo.cfg")
 
     @section("2.2.2 foreign", "Foreign settings")
-    @observing()
     def foreign_settings(self) -> Findings:
         """Return the zoo.cfg settings and Java properties that are not in the parameters, and the foreign changes of
         the member's other files (`MemberFiles`).
@@ -230,7 +218,6 @@ class ZooKeeper(Chapter):
         return canary(self.site, self.mode, self.hosts().approval, active=self.may_act, ran=before.get("ran", False))
 
     @section("1.2 logs", "Last lines of each log")
-    @observing()
     def logs(self, lines: int = _LINES) -> Table:
         """Return the newest log of each member, and its last lines."""
         directory = self.site.zookeeper.log_dir
@@ -242,7 +229,6 @@ class ZooKeeper(Chapter):
         return Table(frame, f"the newest log in {directory}", logs=("last lines",))
 
     @section("1.3", "Why ZooKeeper does not start")
-    @observing()
     def diagnose(self) -> Findings:
         """Return why ZooKeeper does not start or serve on each host. Changes nothing."""
         return self._find_causes()

@@ -19,9 +19,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts
-from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, FileText, HostFile, PathStatus, text_of
-from runbook.facts.system import ReaderId
 from runbook.facts.users import DeniedPaths, UserName, reader_name
 from runbook.findings import Finding
 from runbook.hashing import sha256
@@ -115,17 +113,12 @@ class MemberFiles:
 
     member: HostMember
 
-    @staticmethod
-    def needed_facts(site: Site) -> list[AnyFact]:
-        """Return the facts with which `read` begins."""
-        paths = (started_with(), *_settings(site), *_scripts(site))
-        listings = map(DirectoryEntries, (site.zookeeper.conf_dir, _DROP_INS))
-        return [*HostMember.needed_facts(site), *map(FileText, paths), *listings, ReaderId()]
-
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> MemberFiles:
         """Begin to read the files on a host."""
-        host.load(cls.needed_facts(site))
+        paths = (started_with(), *_settings(site), *_scripts(site))
+        listings = map(DirectoryEntries, (site.zookeeper.conf_dir, _DROP_INS))
+        host.load([*HostMember.needed_facts(site), *map(FileText, paths), *listings])
         return cls(HostMember(site, host))
 
     @property

@@ -11,11 +11,8 @@ import nbformat
 import pytest
 import tenacity
 
-from runbook import chapters
 from runbook.chapter import Chapter
 from runbook.errors import ChapterFailed
-from runbook.facts import Fact
-from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode
 
 ROOT = Path(__file__).parents[3]
@@ -64,26 +61,3 @@ def test_only_the_last_cell_raises(site_file: Path, notebook: Path, mode: Mode) 
     for event in finished:
         described = re.search(rf"(?m)^section {re.escape(event['section'])}: (?!drift: )", failed.value.message)
         assert bool(described) == (event["outcome"] == "failed")
-
-
-@pytest.mark.parametrize(
-    "name",
-    [
-        "Overview",
-        "ZooKeeper",
-        "MesosMasters",
-        "MesosSlaves",
-        "MarathonChapter",
-        "DockerHosts",
-        "MySql",
-        "RegistryChapter",
-    ],
-)
-def test_a_chapter_expects_facts_and_steps(site_file: Path, name: str) -> None:
-    chapter = getattr(chapters, name).open(site_file, Mode.VERIFY)
-    try:
-        reads = [read for host in chapter.site.hosts for read in chapter.expected_reads(host)]
-    finally:
-        chapter.close()
-    assert reads
-    assert [read for read in reads if not isinstance(read, Fact | Step)] == []

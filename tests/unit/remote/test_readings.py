@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -13,24 +13,18 @@ from runbook.remote.read_ahead import Reads
 
 from runbook import chapter
 from runbook.chapter import Chapter, section
-from runbook.errors import GateRefused, SecretError
+from runbook.errors import SecretError
 from runbook.facts import Unknown
-from runbook.facts.cache import observing
-from runbook.facts.fact import Fetched
 from runbook.facts.files import FileText
-from runbook.facts.host import FactBatch, HostFacts
-from runbook.facts.processes import Process
 from runbook.facts.system import ReaderId
-from runbook.facts.units import Unit, UnitState
 from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.engine.ahead import fetch_ahead
 from runbook.remote.modes import Mode, Status
 from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.scope import Scope
 from runbook.site import HostParameters, Site
-from runbook.steps import Command, Lines, Service
+from runbook.steps import Command, Lines
 
 COMMAND = Command("old fact", "grep -q old fact", "echo old > fact")
 
@@ -63,15 +57,6 @@ class Expecting(Reader):
 
     def expected_reads(self, host: HostParameters) -> Reads:
         return "cat fact", COMMAND, self.lines(), FileText(self.path("later")), lambda facts: None
-
-
-class Shipped(Reader):
-    _announces_changes = True
-
-    @section("table", "Table")
-    @observing()
-    def table(self) -> str:
-        return self.text()
 
 
 Begin = Callable[..., Reader]
@@ -173,87 +158,6 @@ def test_an_apply_on_the_same_connection_reads_before_and_after_its_change(begin
     reader = begin()
     (result,) = replace(reader.hosts(), mode=Mode.APPLY).apply([reader.lines()])
     assert result.status is Status.CHANGED
-
-
-def test_an_apply_finds_in_kept_facts_that_nothing_is_to_do(begin: Begin, fleet: Fleet) -> None:
-    reader = begin("apply", kind=Shipped)
-    assert reader.step() is Status.OK
-    assert "read_at" in journal.read(reader.directory / journal.NAME)[-1]
-    assert reader.read("2") == "new"
-
-
-def test_in_an_apply_only_a_section_that_observes_gets_kept_facts(begin: Begin, fleet: Fleet) -> None:
-    reader = begin("apply", kind=Shipped)
-    assert (reader.table(), reader.read("2")) == ("old", "new")
-
-
-def test_after_a_change_a_section_that_observes_reads_afresh(begin: Begin) -> None:
-    reader = begin("apply", kind=Shipped)
-    begin_change("marathon", "app /a")
-    assert reader.table() == "new"
-
-
-def test_a_unit_is_fetched_ahead_with_its_process_and_file() -> None:
-    unit = UnitState("loaded", "active", main_pid=7, fragment="/etc/systemd/system/a.service")
-    executions = []
-
-    def fetch(batches: Sequence[FactBatch]) -> dict[FactBatch, Fetched]:
-        executions.append([fact for batch in batches for fact in batch.facts])
-        output = f"LoadState={unit.load}\nActiveState={unit.active}\nMainPID=7\nFragmentPath={unit.fragment}\n"
-        return {batch: Fetched(0, output) if batch.kind is Unit else Fetched(1) for batch in batches}
-
-    fetch_ahead(HostFacts(fetch), [Service("a"), "a script"])
-    assert executions == [[Unit("a")], [Process(7), FileText(unit.fragment)]]
-
-
-def test_an_apply_of_a_users_chapter_plans_from_a_fresh_reading(begin: Begin) -> None:
-    assert begin("apply").step() is Status.CHANGED
-
-
-@pytest.mark.parametrize(("now", "status"), [("old\n", Status.OK), ("newer\n", Status.CHANGED)])
-def test_a_change_in_kept_facts_is_planned_again(begin: Begin, fleet: Fleet, now: str, status: Status) -> None:
-    reader = begin("apply", kind=Shipped, fact="edited")
-    change(fleet, "fact", now)
-    (result,) = reader.hosts().apply([reader.lines()])
-    assert result.status is status
-    assert "edited" not in result.diff
-    assert (fleet["node1"].home / "fact").read_text() == "old\n"
-
-
-def test_an_error_in_kept_facts_is_planned_again(begin: Begin, fleet: Fleet) -> None:
-    reader, path = begin("apply", kind=Shipped), fleet["node1"].home / "fact"
-    path.unlink()
-    path.mkdir()
-    reader.hosts().ask(FileText(reader.path()))
-    path.rmdir()
-    change(fleet, "fact", "old\n")
-    assert reader.step() is Status.OK
-
-
-def refused_gate(reader: Reader) -> None:
-    with pytest.raises(GateRefused):
-        reader.hosts().approval.ask("restart-docker", "restart")
-
-
-def waiting_check(reader: Reader) -> None:
-    answers = iter([False, True])
-    reader.check("a leader is elected", lambda: CheckOutcome(next(answers), ""), deadline=600)
-
-
-@pytest.mark.parametrize(
-    "event",
-    [
-        refused_gate,
-        waiting_check,
-        pytest.param(lambda reader: begin_change("marathon", "app /a"), id="change"),
-        pytest.param(lambda reader: require([]), id="precondition"),
-        pytest.param(lambda reader: reader.hosts().run(":"), id="script"),
-    ],
-)
-def test_an_apply_plans_afresh_after(begin: Begin, event: Callable[[Reader], object]) -> None:
-    reader = begin("apply", kind=Shipped)
-    event(reader)
-    assert reader.step() is Status.CHANGED
 
 
 def test_any_change_ends_the_readings(begin: Begin, fleet: Fleet) -> None:
