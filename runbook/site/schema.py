@@ -27,6 +27,7 @@ from pydantic import (
 )
 
 from runbook.secrets import SecretReference
+from runbook.site.declared import DECLARED_IN, DaemonRole, DeclaredFlags, DeclaredJson, DeclaredProperties
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
 from runbook.site.ssh_route import Route
@@ -66,6 +67,7 @@ Gate = Literal[
     "change-quorum",
     "activate-foreign-flags",
     "drop-settings",
+    "change-setting",
     "reset-slave-metadata",
     "kill-task",
     "change-app",
@@ -195,8 +197,26 @@ class SshParameters(Parameters):
     relay: Switch = False
 
 
-class HostSlaveParameters(Parameters):
-    """The resources that the slave of one host offers, if they differ from `mesos.slave`."""
+class HostFlagsParameters(Parameters):
+    """The flags of a daemon on one host."""
+
+    flags: DeclaredFlags = {}  # added to the flags of the site; the value of the host takes precedence
+
+
+class HostZooKeeperParameters(Parameters):
+    """The settings of the ZooKeeper member on one host."""
+
+    settings: DeclaredProperties = {}  # added to `zookeeper.settings`; the value of the host takes precedence
+
+
+class HostDockerParameters(Parameters):
+    """The settings of Docker on one host."""
+
+    settings: DeclaredJson = {}  # added to `docker.settings`; the value of the host takes precedence
+
+
+class HostSlaveParameters(HostFlagsParameters):
+    """The resources and flags of the slave of one host, if they differ from `mesos.slave`."""
 
     cpus: Cpus | None = None  # null: as in `mesos.slave`
     mem: Megabytes | None = None  # MB; null: as in `mesos.slave`
@@ -215,7 +235,11 @@ class HostParameters(Parameters):
     # ZooKeeper's id of this member (2.2.1); null: the position among the zookeeper hosts, from 1
     myid: Annotated[int, Field(strict=True, ge=1, le=255)] | None = None
     observer: Switch = False  # a ZooKeeper member without a vote: it serves clients and does not count for the majority
+    zookeeper: HostZooKeeperParameters = HostZooKeeperParameters()
+    master: HostFlagsParameters = HostFlagsParameters()
     slave: HostSlaveParameters = HostSlaveParameters()
+    marathon: HostFlagsParameters = HostFlagsParameters()
+    docker: HostDockerParameters = HostDockerParameters()
 
     _route: Route | None = PrivateAttr(default=None)
 
@@ -263,6 +287,7 @@ class ZooKeeperParameters(Parameters):
     lock_path: ZnodePath | None = "/runbook"
     # `user:password` for the scheme digest, if ACLs restrict writing below lock_path
     lock_digest: SecretReference | None = None
+    settings: DeclaredProperties = {}  # further keys of zoo.cfg, such as {maxClientCnxns: 200}; null removes one
     # names (with * and ?) of settings in zoo.cfg, and of Java properties `zookeeper.NAME`, that others maintain and
     # that are not reported as drift. The default: what Hadoop's distribution sets, and interfaces for status queries.
     allowed_settings: tuple[SettingName, ...] = ("autopurge.*", "4lw.commands.whitelist", "admin.*")
@@ -270,8 +295,9 @@ class ZooKeeperParameters(Parameters):
 
 
 class DaemonParameters(Parameters):
-    """Settings of a daemon that administrators maintain. The runbook neither changes them nor reports them as drift."""
+    """The flags of a daemon. Those that are `allowed` are neither changed nor reported as drift."""
 
+    flags: DeclaredFlags = {}  # further flags without their dashes, and variables in capitals; null removes one
     allowed_flags: tuple[FlagName, ...] = ()  # names of flags, and of variables in /etc/default
     allowed_drop_ins: tuple[DropIn, ...] = ()  # file names of drop-ins of the unit
 
@@ -392,6 +418,7 @@ class DockerParameters(Parameters):
 
     package: Package = "docker-engine"  # the name of the package
     version: Version | None = None  # version-release; null: the newest in the yum repository, as in the document
+    settings: DeclaredJson = {}  # keys of daemon.json, such as {log-level: warn}; null removes one
     # file names of drop-ins that administrators maintain, for instance for a proxy: not reported as drift
     allowed_drop_ins: tuple[DropIn, ...] = ()
 
@@ -579,6 +606,11 @@ class SiteParameters(Parameters):
     def having(self, role: Role) -> tuple[HostParameters, ...]:
         """Return the hosts with a role, in the order of the file."""
         return tuple(host for host in self.hosts if role in host.roles)
+
+    def declared(self, host: HostParameters, role: DaemonRole) -> dict[str, Any]:
+        """Return the `flags` or `settings` of a daemon on a host: those of the site, overridden by its own."""
+        of_site, of_host = DECLARED_IN[role]
+        return {**self.value(of_site), **operator.attrgetter(of_host)(host)}
 
     def listening(self, host: HostParameters) -> dict[str, int]:
         """Return the ports on which the roles of a host listen, keyed by field name (`mesos.master.port`)."""

@@ -143,6 +143,7 @@ class Site(SiteParameters):
             cpus=host.slave.cpus or self.mesos.slave.cpus,
             mem=host.slave.mem or self.mesos.slave.mem,
             attributes={**self.mesos.slave.attributes, **host.slave.attributes},
+            flags=host.slave.flags,
         )
         ssh = self.ssh.model_copy(update=own) if own else self.ssh
         return host.model_copy(update={"ssh": ssh, "myid": myid, "slave": slave})

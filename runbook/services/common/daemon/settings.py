@@ -1,0 +1,48 @@
+"""The settings of a daemon on one host, as three mappings: running, at the next start, and desired."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from runbook.services.common.daemon.hiding import shown
+from runbook.services.common.daemon.start_script import UNKNOWN
+
+
+@dataclass(frozen=True)
+class Setting:
+    """The value of a setting, and its `origin`: a file, a variable in a file, a command line, or a parameter.
+
+    A switch is `true` or `false`. A secret is a hash (`hiding.py`).
+    """
+
+    value: str = field(repr=False)
+    origin: str
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the value is known without running a program of the host."""
+        return UNKNOWN not in self.value
+
+    def __str__(self) -> str:
+        return f"{shown(self.value)} ({self.origin})"
+
+
+Settings = Mapping[str, Setting]
+"""Settings by the name that the daemon has for them."""
+
+DesiredSettings = Mapping[str, Setting | None]
+"""The settings that the parameters name. None: it must not be set."""
+
+
+@dataclass(frozen=True)
+class SettingChange:
+    """A setting that a restart changes. None: it is not set."""
+
+    name: str
+    before: Setting | None
+    after: Setting | None
+
+    def __str__(self) -> str:
+        before, after = (shown(setting.value) if setting else "(not set)" for setting in (self.before, self.after))
+        return f"{self.name}: {before} -> {after}"

@@ -1,0 +1,41 @@
+"""The settings that a parameter file declares for a daemon under its own names: `flags` and `settings`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Literal
+
+from pydantic import BeforeValidator, JsonValue
+
+from runbook.site.values import FlagName, SettingName
+
+DaemonRole = Literal["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
+"""The roles whose daemon has settings."""
+
+DECLARED_IN: Mapping[DaemonRole, tuple[str, str]] = {
+    "zookeeper": ("zookeeper.settings", "zookeeper.settings"),
+    "mesos_master": ("mesos.master.flags", "master.flags"),
+    "mesos_slave": ("mesos.slave.flags", "slave.flags"),
+    "marathon": ("marathon.flags", "marathon.flags"),
+    "docker": ("docker.settings", "docker.settings"),
+}
+"""The field with the settings of each daemon: that of the site, and that of a host."""
+
+
+def _as_text(value: object) -> object:
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(value) if isinstance(value, int | float) else value
+
+
+SettingText = Annotated[str | None, BeforeValidator(_as_text)]
+"""A value as the daemon reads it. A switch is `true` or `false`. None: the setting must not be set."""
+
+DeclaredFlags = dict[FlagName, SettingText]
+"""Flags of Mesos or Marathon without their dashes, and variables of their environment in capitals."""
+
+DeclaredProperties = dict[SettingName, SettingText]
+"""Keys of zoo.cfg."""
+
+DeclaredJson = dict[SettingName, JsonValue]
+"""Keys of daemon.json."""
