@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from runbook.facts import Found, HostFacts, Missing, Unknown
+from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import AnyFact, FactAnswer
 from runbook.facts.files import (
     DirectoryEntries,
@@ -152,7 +153,7 @@ class ModelHost:
                 return path
             case IsShellScript():
                 return True
-            case WrongLabel():
+            case WrongLabel() | RunningContainers():
                 return None
             case Unit(name):
                 return self.units.get(name.removesuffix(".service"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import PurePosixPath
 from typing import Any, Self
 
 from runbook.facts.docker import IF_INSTALLED, NOT_INSTALLED, DockerFact, inspected_objects
@@ -97,9 +98,46 @@ class ContainerDetails:
         return tuple(mount["Source"] for mount in mounts if mount.get("RW") and mount.get("Source"))
 
     @property
+    def mounts(self) -> Mapping[str, str]:
+        """The path on the host of each bind mount and volume, by its path in the container."""
+        mounts = self.inspected.get("Mounts") or ()
+        return {mount["Destination"]: mount["Source"] for mount in mounts if mount.get("Source")}
+
+    @property
+    def has_host_network(self) -> bool:
+        """Whether it shares the network of the host."""
+        return bool((self.inspected.get("HostConfig") or {}).get("NetworkMode") == "host")
+
+    @property
+    def published_ports(self) -> Mapping[int, int]:
+        """The port in the container, by the fixed TCP port of the host that leads to it."""
+        bindings = (self.inspected.get("HostConfig") or {}).get("PortBindings") or {}
+        return {
+            int(binding["HostPort"]): int(port.removesuffix("/tcp"))
+            for port, outside in bindings.items()
+            for binding in outside or ()
+            if port.removesuffix("/tcp").isdigit() and binding.get("HostPort", "").isdigit()
+        }
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether it can listen at an address of the host."""
+        return self.has_host_network or bool(self.published_ports)
+
+    @property
     def environment(self) -> Mapping[str, str]:
         """Its variables."""
         return variables(self.inspected["Config"].get("Env") or ())
+
+
+def mounted_path(mounts: Mapping[str, str], path: str) -> str | None:
+    """Return where a path of a container is on the host, by the innermost of its `mounts`; None if none has it."""
+    inner = PurePosixPath(path)
+    sources = {PurePosixPath(target): source for target, source in mounts.items()}
+    for above in (inner, *inner.parents):
+        if above in sources:
+            return str(sources[above] / inner.relative_to(above))
+    return None
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,9 @@ from runbook.facts.logs import MatchingLines
 from runbook.facts.processes import Process, ProcessDetails, Processes
 from runbook.facts.units import NO_UNIT, Unit
 
+SANDBOX = "MESOS_SANDBOX"
+"""A variable that Mesos gives to every task, and to its container."""
+
 
 def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[ProcessDetails]:
     """Return the host's own processes whose name matches `names`, and one of whose arguments matches `word`.
@@ -19,15 +22,16 @@ def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[Proc
     Tasks of Mesos and processes in containers are left out. Raises FactUnknown.
     """
     candidates = host.existing(map(Process, host.need(Processes()).named(names)))
-    return [process for process in candidates if _is_daemon(process, names, word)]
+    return [process for process in candidates if not process.in_container and is_daemon(process, names, word)]
 
 
-def _is_daemon(process: ProcessDetails, names: str, word: str) -> bool:
+def is_daemon(process: ProcessDetails, names: str, word: str) -> bool:
+    """Return whether a process matches `names` and `word`, and is no task of Mesos."""
     if not re.fullmatch(names, process.name):  # children of a slave have its name until they call exec
         return False
-    if process.in_container or "--help" in process.arguments or "--version" in process.arguments:
+    if "--help" in process.arguments or "--version" in process.arguments:
         return False
-    if "/mesos_executors.slice" in process.cgroups or "MESOS_SANDBOX" in (process.variables or {}):
+    if "/mesos_executors.slice" in process.cgroups or SANDBOX in (process.variables or {}):
         return False
     return any(re.fullmatch(word, argument, re.DOTALL) for argument in process.arguments)
 
@@ -62,10 +66,10 @@ class ProcessSearch:
         """
         pid = pid or main_pid(self.host, self.unit)
         process = self.host.value(Process(pid)) if pid else None
-        if not self.names or (process is not None and not self._is_wrapper(process)):
+        if not self.names or (process is not None and not self.is_wrapper(process)):
             return process
         for other in daemon_processes(self.host, self.names, self.word):
-            if process is None or (not other.is_shell and self._is_below(other.pid, process.pid, self._is_wrapper)):
+            if process is None or (not other.is_shell and self._is_below(other.pid, process.pid, self.is_wrapper)):
                 process = other
         return process
 
@@ -86,7 +90,8 @@ class ProcessSearch:
         is_init_script = not main and self.host.value(PathStatus(f"/etc/init.d/{service}")) is not None
         return service if is_init_script else ""
 
-    def _is_wrapper(self, process: ProcessDetails) -> bool:
+    def is_wrapper(self, process: ProcessDetails) -> bool:
+        """Return whether a process is not the daemon itself."""
         return process.is_shell or not re.fullmatch(self.names, process.name)
 
     def _is_below(self, pid: int, top: int, passes: Callable[[ProcessDetails], bool]) -> bool:

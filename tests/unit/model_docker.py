@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from model_host import ModelHost
@@ -21,6 +22,7 @@ from runbook.facts.images import ImageDetails, InspectedImage
 PACKAGED = "/usr/lib/systemd/system/docker.service"
 HUNG = Unknown("Docker did not answer within 30 s")
 STOPPED = Unknown("Cannot connect to the Docker daemon.")
+_EPOCH = "1970-01-01T00:00:00Z"
 _FACTS = (DockerInfo, RunningContainers, AllContainers, InspectedContainer, InspectedImage)
 
 
@@ -81,11 +83,59 @@ def add_container(
         "Name": f"/{name}",
         "Config": {"Image": image, "Env": [f"MARATHON_APP_ID={app}"] if app else None},
         "HostConfig": {"RestartPolicy": {"Name": restart}, "Memory": memory},
-        "State": {"Restarting": False, "OOMKilled": False, "StartedAt": "1970-01-01T00:00:00Z", **state},
+        "State": {"Restarting": False, "OOMKilled": False, "StartedAt": _EPOCH, **state},
         "Mounts": list(mounts or ()),
     }
     details = Unknown("devmapper: no device") if mounts is None else ContainerDetails(inspected)
     host.given[InspectedContainer(row.id)] = details
+    return host
+
+
+def run_in_container(
+    host: ModelHost,
+    name: str,
+    pid: int,
+    *arguments: str,
+    environment: Mapping[str, str] | None = None,
+    mounts: Mapping[str, str] | None = None,
+    ports: Mapping[int, int] | None = None,
+    restart: str = "always",
+    image: str = "image",
+) -> ModelHost:
+    """Add a container with one process. It has the host's network, unless it publishes `ports` (host: container).
+
+    mounts: the path on the host by that in the container.
+    """
+    host.run(pid, *arguments, environment=environment, in_container=True)
+    bindings = {f"{inner}/tcp": [{"HostIp": "", "HostPort": str(outer)}] for outer, inner in (ports or {}).items()}
+    row = ListedContainer(f"id-{name}", name, image, f'"{" ".join(arguments)}"', "", "Up", "")
+    for listing in (AllContainers, RunningContainers):
+        host.given[listing] = (*host.given.get(listing, ()), row)
+    inspected = {
+        "Id": row.id,
+        "Name": f"/{name}",
+        "Path": arguments[0],
+        "Args": list(arguments[1:]),
+        "Config": {"Image": image, "Env": [f"{key}={value}" for key, value in (environment or {}).items()]},
+        "HostConfig": {
+            "RestartPolicy": {"Name": restart},
+            "NetworkMode": "host" if ports is None else "default",
+            "PortBindings": bindings,
+        },
+        "State": {"Running": True, "Pid": pid, "Restarting": False, "OOMKilled": False, "StartedAt": _EPOCH},
+        "Mounts": [{"Destination": inner, "Source": outer, "RW": True} for inner, outer in (mounts or {}).items()],
+    }
+    host.given[InspectedContainer(row.id)] = ContainerDetails(inspected)
+    return host
+
+
+def stop_container(host: ModelHost, name: str) -> ModelHost:
+    """End a container of `run_in_container`."""
+    fact = InspectedContainer(f"id-{name}")
+    details = host.given[fact]
+    del host.processes[details.pid]
+    host.given[RunningContainers] = tuple(row for row in host.given[RunningContainers] if row.name != name)
+    host.given[fact] = replace(details, inspected={**details.inspected, "State": {"Running": False, "Pid": 0}})
     return host
 
 

@@ -159,6 +159,8 @@ class Flags:
         process, unit = self.launch.process, self.source.unit
         if process is None or process.unit == unit:
             return ""
+        if process.container:
+            return f"{unit} runs in the container {process.container}"
         place = f"under {process.unit}.service instead of" if process.unit else "outside"
         return f"{unit} runs as process {process.pid} {place} {unit}.service"
 

@@ -15,6 +15,8 @@ from itertools import dropwhile
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.contained import ContainedProcess, contained_processes
+from runbook.facts.containers import mounted_path
 from runbook.facts.daemons import ProcessSearch
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
@@ -47,6 +49,13 @@ class DaemonProcess:
     environment: Mapping[str, str] = field(repr=False)
     unit: str
     open_files: str = ""
+    container: str = ""
+    """Its Docker container; empty on the host. Such a daemon has no `unit`, even if one runs `docker run`."""
+    mounts: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+    def host_path(self, path: str) -> str | None:
+        """Return where a path of the daemon is on the host; None if it exists only in its container."""
+        return mounted_path(self.mounts, path) if self.container else path
 
 
 @dataclass(frozen=True)
@@ -173,6 +182,10 @@ class LaunchQuery:
         host.load(self.needed_facts)
         search = ProcessSearch(host, self.unit, self.names, self.word)
         running = search.process(pid)
+        if self.names and (running is None or running.in_container or search.is_wrapper(running)):
+            for contained in contained_processes(host, self.names, self.word):
+                if pid in (0, contained.process.pid):
+                    return self._in_container(contained)
         owner = search.owner(running) if running else ""
 
         unit = owner or self.unit
@@ -197,6 +210,15 @@ class LaunchQuery:
         newer = frozenset(path for path, moment in changed.items() if moment > started)
         unchanged = bool(owner) and not newer
         return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager, paths, newer)
+
+    def _in_container(self, contained: ContainedProcess) -> Launch:
+        """Describe a daemon in a container. Its next start is that of the container, so it equals the process."""
+        running, name = contained.process, contained.container.name
+        arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
+        mounts, place = contained.container.mounts, f"container {name}"
+        process = DaemonProcess(running.pid, running.user, arguments, environment, "", running.open_files, name, mounts)
+        start = NextStart(running.user, arguments, environment, dict.fromkeys(environment, place), place)
+        return Launch(self.unit, process=process, next_start=start)
 
     def _next_start(
         self, host: HostFacts, service: unit_file.Settings, shell: Shell, running: ProcessDetails | None

@@ -1,0 +1,52 @@
+"""Find a daemon that runs in a Docker container, and what starts that container.
+
+Sources: Mesos' `docker/docker.cpp` (the variables of a task's container); Docker's 'Start containers automatically'.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from runbook.facts.containers import ContainerDetails, running_containers
+from runbook.facts.daemons import SANDBOX, is_daemon
+from runbook.facts.host import HostFacts
+from runbook.facts.processes import Process, ProcessDetails, Processes
+
+
+@dataclass(frozen=True)
+class ContainedProcess:
+    """The process of a daemon, and its container."""
+
+    process: ProcessDetails
+    container: ContainerDetails
+
+    def inside(self, path: str) -> str:
+        """Return the path by which the host reads an absolute path of the container, while the process runs."""
+        return f"/proc/{self.process.pid}/root{path}"
+
+
+def contained_processes(host: HostFacts, names: str, word: str = ".*") -> list[ContainedProcess]:
+    """Return the daemons in containers, one for each. `names` and `word` are as for `daemon_processes`.
+
+    Tasks of Mesos are left out, and so are containers that no other host can reach. Docker is asked only if there is
+    such a process. Raises FactUnknown.
+    """
+    table = host.need(Processes())
+    named = host.existing(map(Process, table.named(names)))
+    candidates = [process for process in named if process.in_container and is_daemon(process, names, word)]
+    if not candidates:
+        return []
+    found = []
+    for container in host.existing((running_containers(host) or {}).values()):
+        if SANDBOX in container.environment or not container.is_reachable:
+            continue
+        inside = [
+            process
+            for process in candidates
+            if container.id in process.cgroups
+            or any(above.pid == container.pid for above in table.lineage(process.pid))
+        ]
+        if inside:
+            daemon = min(inside, key=lambda process: (process.is_shell, process.started))
+            found.append(ContainedProcess(daemon, container))
+    return found
