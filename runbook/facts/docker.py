@@ -17,6 +17,7 @@ from runbook.facts.daemons import ProcessSearch
 from runbook.facts.fact import AnyFact, Fact, FactAnswer, Fetched, Found, Missing, Unknown
 from runbook.facts.files import text_of
 from runbook.facts.host import HostFacts
+from runbook.facts.options import parse_options
 from runbook.facts.processes import ProcessDetails
 from runbook.secrets import mask
 
@@ -72,16 +73,8 @@ def daemon_options(arguments: Sequence[str], prefixes: tuple[str, ...] = ("-",))
 
     `prefixes`: what an option may begin with.
     """
-    words = [word for word in arguments[1:] if word != "daemon"]
-    options = []
-    for word, following in zip(words, [*words[1:], "-"], strict=False):
-        if not word.startswith(prefixes):
-            continue
-        name, equals, value = word.partition("=")
-        if not equals:
-            value = "true" if following.startswith("-") else following
-        options.append((LONG_OPTIONS.get(name, name), value))
-    return options
+    options = parse_options((word for word in arguments[1:] if word != "daemon"), prefixes=prefixes)
+    return [(LONG_OPTIONS.get(name, name), "true" if value is None else value) for name, value in options]
 
 
 def daemon_json(host: HostFacts) -> dict[str, Any]:

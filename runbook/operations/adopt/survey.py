@@ -22,6 +22,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
+from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
@@ -232,10 +233,8 @@ def _rpm_files(host: HostFacts) -> Iterator[tuple[str, str, str, str]]:
 
 def zookeeper_url(text: str) -> tuple[tuple[str, ...], str] | None:
     """Return the members (`host:port`) and the path of a URL such as `zk://a:2181,b:2181/mesos`; None for others."""
-    match = re.fullmatch(r"zk://(?:[^@/]*@)?([^/@]+)(/.*)", text.strip())
-    if match is None:
-        return None
-    return tuple(host if ":" in host else f"{host}:2181" for host in match[1].split(",")), match[2].rstrip("/")
+    url = ZkUrl.parse(text)
+    return (url.members, url.path.rstrip("/")) if url else None
 
 
 def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:

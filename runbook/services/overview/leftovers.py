@@ -20,6 +20,7 @@ from runbook.facts.containers import AllContainers
 from runbook.facts.daemons import main_pid
 from runbook.facts.disks import QuickUsage
 from runbook.facts.files import FileText, FileTree, HostFile, PathStatus, RealPath, text_of
+from runbook.facts.options import parse_flags
 from runbook.facts.packages import ChangedFiles, InstalledPackage
 from runbook.facts.processes import Process, WorkingDirectories
 from runbook.remote.hosts import Hosts
@@ -155,10 +156,7 @@ def _slave_work_dir(facts: HostFacts) -> str:
     slave = facts.value(Process(pid)) if pid else None
     if slave is None:
         return ""
-    for word in slave.arguments:
-        if word.startswith("--work_dir="):
-            return word.removeprefix("--work_dir=")
-    return slave.environment.get("MESOS_WORK_DIR") or DEFAULT_WORK_DIR
+    return parse_flags(slave.arguments).get("work_dir") or slave.environment.get("MESOS_WORK_DIR") or DEFAULT_WORK_DIR
 
 
 def rsyslog_rules(facts: HostFacts, programs: str) -> list[HostFile]:

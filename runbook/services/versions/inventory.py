@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.daemons import daemon_processes, main_pid
 from runbook.facts.files import FileText, PathStatus, matching_files
+from runbook.facts.options import parse_flags
 from runbook.facts.packages import InstalledPackage, installed_version
 from runbook.facts.processes import Process, Processes
 from runbook.facts.system import Clock
@@ -86,7 +87,7 @@ def _has_default_work_dir(host: HostFacts) -> bool:
     if pid := main_pid(host, _UNITS["mesos_slave"]):
         slaves += host.existing([Process(pid)])
     for slave in slaves:
-        has_flag = any(argument.startswith("--work_dir=") for argument in slave.arguments)
+        has_flag = "work_dir" in parse_flags(slave.arguments)
         if not has_flag and "MESOS_WORK_DIR" not in (slave.variables or {}) and _library(host, slave.pid):
             return True
     return False

@@ -1,9 +1,19 @@
-"""What a change of each setting costs. Every restart of a daemon is judged by this table."""
+"""What a change of each setting costs. Every restart of a daemon is judged by this table.
+
+A setting is listed as a mere restart only if no value of it ends a task or leaves state behind. What is not listed
+asks at the gate `change-setting`.
+
+Sources: Mesos' `src/{master,slave,logging}/flags.cpp`, docs/configuration/ and docs/agent-recovery.md (0.28 to 1.11);
+Marathon's `--help` of 1.1.1, its `*Conf.scala` and docs/command-line-flags.md; ZooKeeper's `QuorumPeerConfig` and
+Administrator's Guide (3.4 to 3.8); dockerd's reference.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from enum import Enum
+from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change
@@ -21,22 +31,216 @@ class Cost(Enum):
     """What the change of a setting costs."""
 
     RESTART = "a restart"
-    TASKS = "the tasks of the host"
+    TASKS = "running tasks"
     IDENTITY = "the daemon's identity or state"
 
 
-COSTS: Mapping[DaemonRole, Mapping[str, Cost]] = {
-    "zookeeper": {},
-    "mesos_master": {},
-    "mesos_slave": {},
-    "marathon": {},
+@dataclass(frozen=True)
+class CostRow:
+    """Settings whose change has the same cost.
+
+    `names`: separated by blanks; `*` matches any text. `effect`: what happens. `hint`: the way out of a refusal.
+    """
+
+    cost: Cost
+    names: str
+    effect: str = ""
+    hint: str = ""
+
+
+_MESOS_LOGGING = CostRow(Cost.RESTART, "log_dir logging_level logbufsecs quiet external_log_file GLOG_*")
+
+_ZOOKEEPER = (
+    CostRow(Cost.RESTART, "tickTime initLimit syncLimit cnxTimeout tcpKeepAlive minSessionTimeout maxSessionTimeout"),
+    CostRow(Cost.RESTART, "clientPort maxClientCnxns clientPortListenBacklog globalOutstandingLimit"),
+    CostRow(Cost.RESTART, "snapCount preAllocSize autopurge.purgeInterval autopurge.snapRetainCount"),
+    CostRow(Cost.RESTART, "4lw.commands.whitelist admin.enableServer fsync.warningthresholdms"),
+    CostRow(
+        Cost.IDENTITY,
+        "dataDir dataLogDir",
+        "the member would start without its snapshots or its latest transactions",
+        "keep the current value; or stop this member, move version-2 and edit zoo.cfg by hand, and start it again",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "server.* group.* weight.* peerType dynamicConfigFile electionAlg",
+        "the members would disagree about who votes, and how",
+        "keep the current value; `runbook operate change_members` adds and removes members",
+    ),
+)
+
+_MASTER = (
+    _MESOS_LOGGING,
+    CostRow(Cost.RESTART, "ip hostname port cluster webui_dir zk_session_timeout"),
+    CostRow(Cost.RESTART, "allocation_interval offer_timeout weights framework_sorter user_sorter role_sorter"),
+    CostRow(Cost.RESTART, "max_completed_frameworks max_completed_tasks_per_framework"),
+    CostRow(Cost.RESTART, "max_unreachable_tasks_per_framework publish_per_framework_metrics"),
+    CostRow(Cost.RESTART, "registry_fetch_timeout registry_store_timeout slave_removal_rate_limit"),
+    CostRow(
+        Cost.TASKS,
+        "authenticate authenticate_frameworks authenticate_slaves authenticators credentials acls roles",
+        "a slave or framework that the masters no longer admit loses its tasks",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "work_dir registry registry_strict",
+        "the master would start without the registry of the slaves, or reject those that are not in it",
+        "keep the current value; mesos.master.work_dir moves a replica with its content",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "quorum",
+        "masters with different quorums can corrupt the replicated log",
+        "keep the current value; `runbook operate change_members` adds and removes masters",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "zk master_contender master_detector",
+        "the master would take part in another election",
+        "keep the current value; `runbook operate change_members` changes the members of ZooKeeper",
+    ),
+)
+
+_SLAVE = (
+    _MESOS_LOGGING,
+    CostRow(Cost.RESTART, "executor_registration_timeout executor_shutdown_grace_period docker_stop_timeout"),
+    CostRow(Cost.RESTART, "gc_delay gc_disk_headroom disk_watch_interval container_disk_watch_interval"),
+    CostRow(Cost.RESTART, "docker_remove_delay fetcher_cache_size fetcher_stall_timeout hadoop_home frameworks_home"),
+    CostRow(Cost.RESTART, "registration_backoff_factor authentication_backoff_factor zk_session_timeout"),
+    CostRow(Cost.RESTART, "max_completed_executors_per_framework oversubscribed_resources_interval"),
+    CostRow(
+        Cost.TASKS,
+        "containerizers isolation launcher runtime_dir cgroups_root cgroups_hierarchy systemd_enable_support "
+        "image_providers image_provisioner_backend docker_socket docker_mesos_image",
+        "the slave may not recover the containers that it started with the old value",
+    ),
+    CostRow(Cost.TASKS, "recover", "with `cleanup` the slave ends all its executors, and exits"),
+    CostRow(
+        Cost.TASKS,
+        "ip advertise_ip advertise_port ip_discovery_command credential authenticatee",
+        "a slave that its executors or the masters no longer recognise loses its tasks",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "resources attributes hostname port default_role domain",
+        "the slave does not start if this differs from its registration",
+        "keep the current value; the parameters of mesos.slave change resources and attributes with a new registration",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "work_dir",
+        "the slave would leave its id, its tasks and its persistent volumes behind",
+        "keep the current value; or drain the slave, and set mesos.slave.work_dir",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "master master_detector",
+        "the slave would register with other masters",
+        "keep the current value; `runbook operate change_members` changes the members of ZooKeeper",
+    ),
+)
+
+_MARATHON = (
+    CostRow(Cost.RESTART, "hostname http_port LIBPROCESS_IP LIBPROCESS_PORT webui_url mesos_leader_ui_url"),
+    CostRow(Cost.RESTART, "logging_level tracing metrics metrics_* reporter_graphite reporter_datadog"),
+    CostRow(Cost.RESTART, "event_subscriber http_endpoints event_stream_max_outstanding_messages"),
+    CostRow(Cost.RESTART, "http_event_callback_slow_consumer_timeout http_max_concurrent_requests http_compression"),
+    CostRow(Cost.RESTART, "http_realm leader_proxy_connection_timeout leader_proxy_read_timeout"),
+    CostRow(Cost.RESTART, "task_launch_timeout task_launch_confirm_timeout launch_tokens"),
+    CostRow(Cost.RESTART, "launch_token_refresh_interval max_tasks_per_offer max_instances_per_offer"),
+    CostRow(Cost.RESTART, "decline_offer_duration offer_matching_timeout min_revive_offers_interval"),
+    CostRow(Cost.RESTART, "revive_offers_repetitions reconciliation_initial_delay reconciliation_interval"),
+    CostRow(Cost.RESTART, "scale_apps_initial_delay scale_apps_interval zk_timeout zk_session_timeout"),
+    CostRow(
+        Cost.TASKS,
+        "failover_timeout",
+        "Mesos ends all tasks of Marathon once it has had no leader for this many seconds",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "framework_name mesos_role checkpoint mesos_authentication_principal",
+        "Marathon is registered with the old value, to which its tasks, reservations and DNS names belong",
+        "keep the current value; another one needs a second Marathon with a znode of its own, to which the apps move",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "zk master internal_store_backend",
+        "Marathon would start without its apps, or with other masters",
+        "keep the current value; `runbook operate change_members` changes the members of ZooKeeper",
+    ),
+    CostRow(
+        Cost.IDENTITY,
+        "ha leader_election_backend",
+        "instances that share no election all act as the leader",
+        "keep the current value; or stop all instances, and change it by hand",
+    ),
+)
+
+_DOCKER = (
+    CostRow(Cost.RESTART, "debug log-level raw-logs labels log-opts shutdown-timeout metrics-addr"),
+    CostRow(Cost.RESTART, "insecure-registries registry-mirrors max-concurrent-downloads max-concurrent-uploads"),
+    CostRow(Cost.RESTART, "max-download-attempts"),
+    CostRow(Cost.TASKS, "bridge bip fixed-cidr", "containers lose their addresses, also with live-restore"),
+    CostRow(
+        Cost.IDENTITY,
+        "data-root graph storage-driver storage-opts userns-remap",
+        "Docker then no longer finds its images and containers",
+        "undo that setting; or drain the host, and restart Docker by hand",
+    ),
+)
+
+COSTS: Mapping[DaemonRole, tuple[CostRow, ...]] = {
+    "zookeeper": _ZOOKEEPER,
+    "mesos_master": _MASTER,
+    "mesos_slave": _SLAVE,
+    "marathon": _MARATHON,
+    "docker": _DOCKER,
+}
+
+_DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
+    "zookeeper": {"electionAlg": "3", "peerType": "participant"},
+    "mesos_master": {
+        "registry": "replicated_log",
+        "registry_strict": "false",
+        "authenticate": "false",
+        "authenticate_frameworks": "false",
+        "authenticate_slaves": "false",
+        "authenticators": "crammd5",
+    },
+    "mesos_slave": {
+        "isolation": "posix/cpu,posix/mem",
+        "recover": "reconnect",
+        "default_role": "*",
+        "cgroups_root": "mesos",
+        "cgroups_hierarchy": "/sys/fs/cgroup",
+        "docker_socket": "/var/run/docker.sock",
+        "systemd_enable_support": "true",
+    },
+    "marathon": {
+        "framework_name": "marathon",
+        "failover_timeout": "604800",
+        "checkpoint": "true",
+        "disable_checkpoint": "false",
+        "ha": "true",
+        "disable_ha": "false",
+    },
     "docker": {},
 }
+"""Defaults of costly settings. To write one out, or to leave it out, costs only the restart."""
+
+
+def row_of(role: DaemonRole, name: str) -> CostRow | None:
+    """Return the row of a setting; None if the table does not have it."""
+    listed = _listed_name(role, name)
+    if role == "marathon":  # --disable_ha is the other position of the switch --ha
+        listed = listed.removeprefix("disable_")
+    return next((row for row in COSTS[role] if any(fnmatchcase(listed, known) for known in row.names.split())), None)
 
 
 def cost_of(role: DaemonRole, name: str) -> Cost | None:
     """Return the cost of changing a setting; None if the table does not have it."""
-    return COSTS[role].get(name)
+    row = row_of(role, name)
+    return row.cost if row else None
 
 
 def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChange]) -> Change:
@@ -45,11 +249,25 @@ def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChang
     The caller leaves out a change only if a guard of its own has judged it, such as that of the masters' quorum.
     """
     for change in changes:
-        match cost_of(role, change.name):
-            case Cost.IDENTITY:
-                raise StepFailed(f"{change}: this costs {Cost.IDENTITY.value}", "keep the current value")
-            case Cost.TASKS:
-                restart = restart.with_gate(INTERRUPT, f"{change}: this costs {Cost.TASKS.value}")
-            case None:
-                restart = restart.with_gate(UNLISTED, f"{change}: the runbook does not know what this costs")
+        if _keeps_default(role, change):
+            continue
+        row = row_of(role, change.name)
+        if row is None:
+            restart = restart.with_gate(UNLISTED, f"{change}: the runbook does not know what this change costs")
+        elif row.cost is Cost.TASKS:
+            restart = restart.with_gate(INTERRUPT, f"{change}: {row.effect}")
+        elif row.cost is Cost.IDENTITY:
+            origin = f" ({change.after.origin})" if change.after else ""
+            raise StepFailed(f"{change}{origin} is refused: {row.effect}", row.hint)
     return restart
+
+
+def _listed_name(role: DaemonRole, name: str) -> str:
+    """Return the name under which the table has a setting. Mesos 1.0 renamed `slave` to `agent`, and accepts both."""
+    return name.replace("agent", "slave") if role in ("mesos_master", "mesos_slave") else name
+
+
+def _keeps_default(role: DaemonRole, change: SettingChange) -> bool:
+    default = _DEFAULTS[role].get(_listed_name(role, change.name))
+    values = {setting.value for setting in (change.before, change.after) if setting}
+    return values == {default}

@@ -10,6 +10,7 @@ from runbook.facts import HostFacts
 from runbook.facts.daemons import daemon_processes, main_pid
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileTree, HostFile
+from runbook.facts.options import parse_flags
 from runbook.facts.processes import Processes
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change, host_of
@@ -40,8 +41,9 @@ class StrayDaemons(ReportOnlyStep):
         main, cgroup = main_pid(host, self.unit), rf"(?m)/{re.escape(self.unit)}\.service(/|$)"
         for process in daemon_processes(host, self.names, self.word):
             if process.pid != main and not re.search(cgroup, process.cgroups):
-                ports = re.findall(r" --(?:http_)?port[= ](\d+)", process.command)
-                strays.append(f"process {process.pid} of {process.user}" + (f" at port {ports[-1]}" if ports else ""))
+                flags = parse_flags(process.command.split(), separate=True)
+                port = flags.get("http_port") or flags.get("port")
+                strays.append(f"process {process.pid} of {process.user}" + (f" at port {port}" if port else ""))
         if not strays:
             return None
         return Change(

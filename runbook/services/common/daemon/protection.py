@@ -18,12 +18,12 @@ from runbook.facts.fact import AnyFact
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import Secret, SecretReference
 from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.zk_url import DIGEST
 from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.site import Site
 from runbook.steps import File, Lines
 from runbook.steps.units import ReportOnlyStep
 
-_DIGEST = re.compile(r"(?<=zk://)[^\s/]*@")
 _OFF = ("false", "0")
 """The values that turn a switch of Mesos off (stout, `flags/parse.hpp`)."""
 
@@ -135,12 +135,12 @@ def with_digest(url: str, digest: SecretReference | None) -> str:
 
 def without_digest(text: str) -> str:
     """Return a text without the credentials in its `zk://` URLs."""
-    return _DIGEST.sub("", text)
+    return DIGEST.sub("", text)
 
 
 def url_file(path: str, url: str, parameter: str) -> Step:
     """Return the step for a file that contains a `zk://` URL. `parameter`: the field with the URL's digest."""
-    if _DIGEST.search(url):
+    if DIGEST.search(url):
         return _PrivateUrl(path, ((".*", url),))
     return _OpenUrl(path, f"{url}\n", parameter=parameter)
 
@@ -160,7 +160,7 @@ class _OpenUrl(File):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         present = self.present(host_of(state))
-        if present is not None and _DIGEST.search(present.text):
+        if present is not None and DIGEST.search(present.text):
             raise _keep_digest(self.path, self.parameter)
         return super().plan(state, pending)
 
@@ -189,7 +189,7 @@ class UrlVariables(Lines):
     def _edited(self, before: bytes) -> bytes:
         after = super()._edited(before)
         for name, parameter in self.parameters:
-            has_digest = re.compile(rf"(?m)^\s*(export\s+)?{name}=.*{_DIGEST.pattern}".encode()).search
+            has_digest = re.compile(rf"(?m)^\s*(export\s+)?{name}=.*{DIGEST.pattern}".encode()).search
             if has_digest(before) and not has_digest(after):
                 raise _keep_digest(self.path, parameter)
         return after

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from runbook.services.common.daemon import addresses
+from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import is_numeric, is_relative
 from runbook.site import HostParameters
-
-_URL = re.compile(r"zk://(?:[^/]*@)?([^/]+)(/.*)")
 
 
 def same_machines(host: HostParameters, flag: str, value: str, other: str) -> bool:
@@ -19,18 +17,16 @@ def same_machines(host: HostParameters, flag: str, value: str, other: str) -> bo
     """
     if flag == "hostname":
         return bool(value and other) and _resolved(host, value) == _resolved(host, other)
-    first, second = _URL.fullmatch(value), _URL.fullmatch(other)
-    if not (first and second) or first[2] != second[2] or first[1].count(",") != second[1].count(","):
+    first, second = ZkUrl.parse(value), ZkUrl.parse(other)
+    if not (first and second) or first.path != second.path or len(first.members) != len(second.members):
         return False
-    return _members(host, first[1]) == _members(host, second[1])
+    return _members(host, first) == _members(host, second)
 
 
 def znode_path(url: str) -> str | None:
     """Return the path in a `zk://` URL; None for any other text."""
-    if not url.startswith("zk://"):
-        return None
-    match = _URL.fullmatch(url)
-    return f"/{match[2].strip('/')}" if match else "/"
+    parsed = ZkUrl.parse(url)
+    return parsed.path if parsed else None
 
 
 def same_znode(host: HostParameters | None, url: str, other: str) -> bool:
@@ -38,27 +34,21 @@ def same_znode(host: HostParameters | None, url: str, other: str) -> bool:
 
     `host` resolves their names. Without it, a name equals only itself.
     """
-    if znode_path(url) != znode_path(other):
+    first, second = ZkUrl.parse(url), ZkUrl.parse(other)
+    if not (first and second) or first.path != second.path:
         return False
-    names, others = _names(url), _names(other)
-    if not set(names).isdisjoint(others):
+    if not set(first.hosts).isdisjoint(second.hosts):
         return True
-    return host is not None and not _machines(host, names).isdisjoint(_machines(host, others))
-
-
-def _names(url: str) -> list[str]:
-    match = _URL.fullmatch(f"{url}/")
-    return [member.partition(":")[0] for member in match[1].split(",")] if match else []
+    return host is not None and not _machines(host, first.hosts).isdisjoint(_machines(host, second.hosts))
 
 
 def _machines(host: HostParameters, names: Sequence[str]) -> set[str]:
     return {_resolved(host, host.address) if is_relative(name) else _resolved(host, name, names) for name in names}
 
 
-def _members(host: HostParameters, members: str) -> set[tuple[str, str]]:
-    parts = [member.partition(":") for member in members.split(",")]
-    names = [name for name, _, _ in parts]
-    return {(_resolved(host, name, names), port) for name, _, port in parts}
+def _members(host: HostParameters, url: ZkUrl) -> set[tuple[str, str]]:
+    parts = (member.rpartition(":") for member in url.members)
+    return {(_resolved(host, name, url.hosts), port) for name, _, port in parts}
 
 
 def _resolved(host: HostParameters, name: str, among: Sequence[str] = ()) -> str:
