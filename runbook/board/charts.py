@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from runbook.board.labels import Labels
 from runbook.board.rows import host_name
-from runbook.board.state import MesosState, ProgressSample, TaskRecord
+from runbook.board.state import MesosState, ProgressSample
+from runbook.services.mesos.model import TaskRecord
 from runbook.views import plots
 from runbook.views.plots import Chart
 

@@ -8,11 +8,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-import msgspec
-
 from runbook.board.sources import Publish
 from runbook.board.state import (
-    ClusterState,
     ContainerRecord,
     Containers,
     MarathonEvent,
@@ -23,7 +20,6 @@ from runbook.board.state import (
     RegistryState,
     RepositoryRecord,
     WaitingApp,
-    decode_state,
 )
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
@@ -35,6 +31,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
 from runbook.wording import duration, first, plural
@@ -86,11 +83,8 @@ def mesos_masters(site: Site, masters: Masters) -> MastersState:
 def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:
     """Read the state of the cluster from the leading master. With `site`, also find the host of each slave."""
     leader = masters.leader()
-    answer = leader.state_answer()
-    cluster = decode_state(answer)
-    leader.check_leads(answer, cluster.pid, cluster.leader, cluster.elected_time)
-    slaves = [{"hostname": slave.hostname, "pid": slave.pid} for slave in cluster.slaves]
-    names = host_names(site, {"slaves": slaves}) if site else {}
+    cluster = leader.cluster()
+    names = host_names(site, cluster) if site else {}
     known = {slave.hostname: names[slave.hostname] for slave in cluster.slaves if slave.hostname in names}
     return MesosState(cluster, leader.draining(), known)
 
@@ -99,7 +93,7 @@ def slaves_frame(cluster: ClusterState) -> pd.DataFrame:
     """Return the slaves in the format of `services.mesos.slaves_table`, to determine where an app fits."""
     from runbook.services.mesos.tables import slaves_table
 
-    return slaves_table({"slaves": msgspec.to_builtins(cluster.slaves), "frameworks": []})
+    return slaves_table(cluster)
 
 
 # Marathon

@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import Any
 
 from runbook.board.labels import Labels
-from runbook.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState, SlaveRecord
+from runbook.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState
 from runbook.board.table import Column, Row, Share
 from runbook.secrets import mask
 from runbook.services.marathon import completeness
 from runbook.services.marathon.apps import app_of_task
 from runbook.services.marathon.tables import task_place, task_state
+from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
 from runbook.wording import megabytes, number, size
 
@@ -65,15 +65,10 @@ def _slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], 
         _share(used.cpus, total.cpus, number),
         _share(used.mem, total.mem, megabytes),
         _share(used.disk, total.disk, megabytes),
-        _share(_port_count(used.ports), _port_count(total.ports), _count),
+        _share(len(used.ports), len(total.ports), _count),
         tasks,
         slave.reregistered_time or slave.registered_time,
     )
-
-
-@lru_cache(maxsize=1024)  # most slaves offer the same ranges
-def _port_count(ranges: str) -> int:
-    return len(PortRanges.of_mesos(ranges))
 
 
 def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
@@ -121,10 +116,9 @@ def task_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
     ]
 
 
-def _ports(text: str) -> str:
-    """Return `8401, 8410-8412` for `[8401-8401, 8410-8412]`."""
-    spans = (span.partition("-") for span in text.strip("[]").split(", ") if span)
-    return ", ".join(begin if begin == end else f"{begin}-{end}" for begin, _, end in spans)
+def _ports(ports: PortRanges) -> str:
+    """Return `8401, 8410-8412` for `[8401-8401,8410-8412]`."""
+    return ", ".join(str(begin) if begin == end else f"{begin}-{end}" for begin, end in ports.spans)
 
 
 # apps

@@ -82,18 +82,18 @@ def no_ssh_to_foreign_addresses(monkeypatch: pytest.MonkeyPatch) -> Iterator[Non
 @pytest.fixture(autouse=True)
 def only_loopback_hosts_explain_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """Treat hosts and masters at made-up addresses as silent, and keep no machine's report for the next test."""
-    report, state = addresses._resolved_on, host_names._leader_state
+    report, state = addresses._resolved_on, host_names._registered_slaves
 
     def local_report(resolver: str, login: Login, names: tuple[str, ...]) -> object:
         return report(resolver, login, names) if is_relative(login.address) else None
 
     def local_state(site: Site) -> object:
-        return state(site) if all(is_relative(host.address) for host in site.hosts) else {}
+        return state(site) if all(is_relative(host.address) for host in site.hosts) else []
 
     monkeypatch.setattr(addresses, "_resolved_on", local_report)
     monkeypatch.setattr(addresses, "_machines", {})
     monkeypatch.setattr(addresses, "_silent_until", {})
-    monkeypatch.setattr(host_names, "_leader_state", local_state)
+    monkeypatch.setattr(host_names, "_registered_slaves", local_state)
 
 
 @pytest.fixture(autouse=True, scope="module")

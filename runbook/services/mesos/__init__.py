@@ -6,8 +6,8 @@
   Mesos refuses for a registered slave; `reset`: registration under a new id
 - `maintenance`: take a slave out of service, and return it
 - `client`: HTTP clients; `election`: which master leads; `checks`: checks of masters and slaves
-- `tables`: the state of the cluster as DataFrames; `resources`: the values of resources and attributes; `diagnose`:
-  known failures
+- `model`: the state of the cluster as types; `tables`: the same as DataFrames, for display
+- `resources`: the values of resources and attributes; `diagnose`: known failures
 
 Mesos 1.0 renamed slaves to agents in its flags and logs, but not in the JSON state and the paths used here. The runbook
 keeps the name that the document uses.

@@ -35,6 +35,7 @@ from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster, State
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
 from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags
+from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Role, Site
 from runbook.views.tables import Table
@@ -460,6 +461,17 @@ class Registrations:
     state: State | None = None
     problem: RunbookError | None = None
     entries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
+
+    @cached_property
+    def cluster(self) -> ClusterState | None:
+        """The state from the leader; None if no leader answered."""
+        return None if self.state is None else ClusterState.of(self.state)
+
+    @cached_property
+    def slaves(self) -> Mapping[str, SlaveRecord]:
+        """Each registered slave, by host name."""
+        by_id = {slave.id: slave for slave in self.cluster.slaves} if self.cluster else {}
+        return {host: by_id[entry["id"]] for host, entry in self.entries.items()}
 
     @classmethod
     def ask(cls, site: Site) -> Registrations:

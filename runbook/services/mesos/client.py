@@ -5,8 +5,8 @@ The clients hide these differences between the versions:
 - Paths with `.json` were removed in 1.0. The clients use paths that all versions have: `/master/state`,
   `/slave(1)/state`, …
 - `/master/state` of a standby: 0.28 answers with status 200 and empty lists. From 1.0 on, the answer is a redirect
-  (307) to the leader; 1.11 answers 503 if there is no leader. `MesosMaster.state` therefore returns the state of the
-  leader or raises `NoLeader`, and `MesosMaster.view` returns what the master itself reports, in every version.
+  (307) to the leader; 1.11 answers 503 if there is no leader. `MesosMaster.cluster` therefore returns the state of
+  the leader or raises `NoLeader`, and `MesosMaster.view` returns what the master itself reports, in every version.
 - `/master/redirect` answers 307 with the address of the leader, `//host:port`. Up to 1.10, a master that knows no
   leader redirects to itself.
 
@@ -26,6 +26,7 @@ from runbook.remote.ssh import routes
 from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.http.client import Answer, HttpClient, Timeouts, join_failures
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
+from runbook.services.mesos.model import ClusterState, decode_state
 from runbook.site import HostParameters, Site
 
 State = Mapping[str, Any]
@@ -104,11 +105,18 @@ class MesosMaster(_Daemon):
         flags: dict[str, str] = _object(self.endpoint.get("/master/flags"), "flags")["flags"]
         return flags
 
-    def state(self) -> State:
+    def cluster(self) -> ClusterState:
         """Return the state of the cluster from the leader, to which a standby of Mesos 1.0 or later redirects.
 
         Raises `NoLeader` if the answer is not from a leader: a standby of 0.28 reports an empty cluster.
         """
+        answer = self.state_answer()
+        cluster = decode_state(answer)
+        self.check_leads(answer, cluster.pid, cluster.leader, cluster.elected_time)
+        return cluster
+
+    def state(self) -> State:
+        """Return the same as `cluster`, as JSON with all fields."""
         answer = self.state_answer()
         state = _object(answer, "pid", "slaves", "frameworks")
         self.check_leads(answer, state["pid"], state.get("leader"), state.get("elected_time"))
@@ -226,8 +234,12 @@ class Masters(HttpClient):
             raise type(unrouted)(f"the leading master is unknown: {'; '.join(answers)}", unrouted.hint)
         raise NoLeader(f"no master leads: {join_failures(answers) or 'the site has none'}", _WAIT_FOR_LEADER)
 
-    def state(self) -> State:
+    def cluster(self) -> ClusterState:
         """Return the state of the cluster from its leader. Raises `NoLeader` if there is none."""
+        return self.leader().cluster()
+
+    def state(self) -> State:
+        """Return the same as `cluster`, as JSON with all fields."""
         return self.leader().state()
 
 

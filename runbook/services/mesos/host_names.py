@@ -14,22 +14,22 @@ from runbook.errors import RunbookError
 from runbook.services.common.daemon.addresses import machine_of
 from runbook.services.common.machines import normal, owners
 from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.election import address_of
+from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.site import Site
 
 
-def host_names(site: Site, state: Mapping[str, Any] | None = None) -> Mapping[str, str]:
+def host_names(site: Site, state: ClusterState | Mapping[str, Any] | None = None) -> Mapping[str, str]:
     """Return the names of a site's hosts by any spelling of their address.
 
     Looking up an address of the parameters contacts nothing, and iteration yields only those. For another spelling the
     leading master is asked once, unless its `state` is given, and then the hosts that match none of its slaves. A
     spelling is missing if it is ambiguous, or if those that could explain it do not answer.
     """
-    return _HostNames(site, state)
+    return _HostNames(site, None if state is None else ClusterState.of(state))
 
 
 class _HostNames(Mapping[str, str]):
-    def __init__(self, site: Site, state: Mapping[str, Any] | None) -> None:
+    def __init__(self, site: Site, state: ClusterState | None) -> None:
         self._site, self._state, self._declared = site, state, site.names
 
     def __iter__(self) -> Iterator[str]:
@@ -47,9 +47,8 @@ class _HostNames(Mapping[str, str]):
     @cached_property
     def _slaves(self) -> list[tuple[str, str]]:
         """The host name and the IP address of each registered slave."""
-        state = _leader_state(self._site) if self._state is None else self._state
-        slaves = state.get("slaves", ())
-        return [(normal(slave["hostname"]), address_of(slave["pid"]).rpartition(":")[0]) for slave in slaves]
+        slaves = _registered_slaves(self._site) if self._state is None else self._state.slaves
+        return [(normal(slave.hostname), slave.address) for slave in slaves]
 
     @cached_property
     def _registered(self) -> dict[str, str]:
@@ -74,11 +73,11 @@ class _HostNames(Mapping[str, str]):
         return {spelling: "" for spelling, _ in claims} | owners(claims)
 
 
-def _leader_state(site: Site) -> Mapping[str, Any]:
+def _registered_slaves(site: Site) -> list[SlaveRecord]:
     if not site.having("mesos_master"):
-        return {}
+        return []
     try:
         with masters_of(site) as masters:
-            return masters.state()
+            return masters.cluster().slaves
     except RunbookError:
-        return {}  # the hosts themselves are asked instead
+        return []  # the hosts themselves are asked instead

@@ -4,11 +4,8 @@ Text is `string`, amounts are `float64` (CPUs; MB of memory and disk), counts ar
 and times are `datetime64[ns, UTC]`. Unknown values are `<NA>` or `NaT`. A column of ports contains text such as
 `[8401-8599,8601-9100]`, which `PortRanges.of_mesos` parses.
 
-The argument `state` is the state of the leader (`MesosMaster.state`), from Mesos 0.28 to 1.11. Tables are built by
-column, not by row: for a thousand slaves with 20,000 tasks, this takes less time than parsing the JSON
-(benchmarks/mesos_tables.py).
-
-Source: recorded from Mesos 0.28.0; 'HTTP Endpoints' of Mesos' documentation for later versions.
+The argument `state` is the state of the leader, from `MesosMaster.cluster` or `MesosMaster.state`. The tables are for
+display: decide on the types of `model`. They are built by column, which is faster (benchmarks/mesos_tables.py).
 """
 
 from __future__ import annotations
@@ -17,21 +14,16 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+import msgspec
 import numpy as np
 import pandas as pd
 
 from runbook.services.common.typed_table import TIME, Schema, typed_table
 from runbook.services.mesos.client import State
-from runbook.services.mesos.resources import show
-from runbook.site.ports import PortRanges
-
-TERMINAL = frozenset(
-    f"TASK_{state}"
-    for state in ("FINISHED", "FAILED", "KILLED", "ERROR", "LOST", "DROPPED", "GONE", "GONE_BY_OPERATOR")
-)
-"""The states of tasks that have ended. Such a task stays in `tasks` until its framework acknowledges the state."""
-
-SCALARS = ("cpus", "mem", "disk")
+from runbook.services.mesos.model import SCALARS as SCALARS
+from runbook.services.mesos.model import TERMINAL as TERMINAL
+from runbook.services.mesos.model import ClusterState, FrameworkRecord, MesosAmounts, SlaveRecord
+from runbook.services.mesos.resources import scalar
 
 SLAVES: Schema = {
     "id": "string",
@@ -104,95 +96,82 @@ KEY_METRICS: Mapping[str, str] = {
 }
 
 
-def slaves_table(state: State) -> pd.DataFrame:
-    """Return the registered slaves with their total, used and free resources.
-
-    Resources are used if tasks or executors hold them. Those that are only offered to a framework count as free.
-    """
-    slaves = state["slaves"]
-    live = Counter(task["slave_id"] for _, task in listed_tasks(state) if task["state"] not in TERMINAL)
-    total = [slave["resources"] for slave in slaves]
-    used = [slave.get("used_resources", {}) for slave in slaves]
-    ports = [PortRanges.of_mesos(resources.get("ports")) for resources in total]
-    ports_used = [PortRanges.of_mesos(resources.get("ports")) for resources in used]
-    ports_free = [all_ports - taken for all_ports, taken in zip(ports, ports_used, strict=True)]
+def slaves_table(state: ClusterState | State) -> pd.DataFrame:
+    """Return the registered slaves with their total, used and free resources."""
+    cluster = ClusterState.of(state)
+    slaves, live = cluster.slaves, Counter(task.slave_id for task in cluster.live_tasks)
+    free = [slave.free for slave in slaves]
     columns: dict[str, list[Any]] = {
-        "id": [slave["id"] for slave in slaves],
-        "host": [slave["hostname"] for slave in slaves],
-        "active": [slave["active"] for slave in slaves],
-        "version": [slave.get("version") for slave in slaves],
-        "registered": [slave.get("registered_time") for slave in slaves],
-        "reregistered": [slave.get("reregistered_time") for slave in slaves],
-        "tasks": [live[slave["id"]] for slave in slaves],
-        "ports": list(map(str, ports)),
-        "ports_free": list(map(str, ports_free)),
-        "port_count": list(map(len, ports)),
-        "port_count_free": list(map(len, ports_free)),
-        "attributes": [_attributes(slave.get("attributes", {})) for slave in slaves],
-        "reserved": [slave.get("reserved_resources") or {} for slave in slaves],
+        "id": [slave.id for slave in slaves],
+        "host": [slave.hostname for slave in slaves],
+        "active": [slave.active for slave in slaves],
+        "version": [slave.version for slave in slaves],
+        "registered": [slave.registered_time for slave in slaves],
+        "reregistered": [slave.reregistered_time for slave in slaves],
+        "tasks": [live[slave.id] for slave in slaves],
+        "ports": [str(slave.resources.ports) for slave in slaves],
+        "ports_free": [str(amounts.ports) for amounts in free],
+        "port_count": [len(slave.resources.ports) for slave in slaves],
+        "port_count_free": [len(amounts.ports) for amounts in free],
+        "attributes": list(map(attributes_text, slaves)),
+        "reserved": [msgspec.to_builtins(slave.reserved_resources, enc_hook=str) for slave in slaves],
     }
     for name in SCALARS:
-        amounts = [resources.get(name, 0.0) for resources in total]
-        amounts_used = [resources.get(name, 0.0) for resources in used]
-        columns |= {name: amounts, f"{name}_used": amounts_used, f"{name}_free": _less(amounts, amounts_used)}
+        columns[name] = [slave.resources.amount(name) for slave in slaves]
+        columns[f"{name}_used"] = [slave.used_resources.amount(name) for slave in slaves]
+        columns[f"{name}_free"] = [amounts.amount(name) for amounts in free]
     return typed_table(SLAVES, columns)
 
 
-def tasks_table(state: State) -> pd.DataFrame:
+def tasks_table(state: ClusterState | State) -> pd.DataFrame:
     """Return all tasks in the state of the master, including those that have ended."""
-    rows = list(listed_tasks(state))
-    columns: dict[str, list[Any]] = {
-        name: [task[name] for _, task in rows] for name in ("id", "framework_id", "slave_id", "state")
-    }
-    columns["framework"] = [framework for framework, _ in rows]
-    columns["live"] = [task["state"] not in TERMINAL for _, task in rows]
+    cluster = ClusterState.of(state)
+    tasks = cluster.all_tasks
+    frameworks = (*cluster.frameworks, *cluster.completed_frameworks)
+    names: list[str | None] = [framework.name for framework in frameworks for _ in framework.all_tasks]
+    columns = {name: [getattr(task, name) for task in tasks] for name in ("id", "framework_id", "slave_id", "state")}
+    columns["framework"] = names + [None] * len(cluster.orphan_tasks)
+    columns["live"] = [task.is_live for task in tasks]
     return typed_table(TASKS, columns)
 
 
-def frameworks_table(state: State) -> pd.DataFrame:
+def frameworks_table(state: ClusterState | State) -> pd.DataFrame:
     """Return the frameworks with their status.
 
     `completed` frameworks have ended. `unregistered` frameworks have not registered again since the leader changed:
     only their ids and tasks are known.
     """
-    rows = [("active" if framework.get("active") else "inactive", framework) for framework in state["frameworks"]]
-    rows += [("completed", framework) for framework in state.get("completed_frameworks", ())]
-    known = {framework["id"] for _, framework in rows}
-    rows += [
-        ("unregistered", {"id": framework_id})
-        for framework_id in state.get("unregistered_frameworks", ())
-        if framework_id not in known
-    ]
-    live = Counter(task["framework_id"] for _, task in listed_tasks(state) if task["state"] not in TERMINAL)
+    cluster = ClusterState.of(state)
+    rows = [("active" if framework.active else "inactive", framework) for framework in cluster.frameworks]
+    rows += [("completed", framework) for framework in cluster.completed_frameworks]
+    known = {framework.id for _, framework in rows}
+    rows += [("unregistered", FrameworkRecord(key)) for key in cluster.unregistered_frameworks if key not in known]
+    live = Counter(task.framework_id for task in cluster.live_tasks)
     return typed_table(
         FRAMEWORKS,
         {
-            "id": [framework["id"] for _, framework in rows],
-            "name": [framework.get("name") for _, framework in rows],
+            "id": [framework.id for _, framework in rows],
+            "name": [None if status == "unregistered" else framework.name for status, framework in rows],
             "status": [status for status, _ in rows],
-            "host": [framework.get("hostname") for _, framework in rows],
-            "registered": [framework.get("registered_time") for _, framework in rows],
-            "tasks": [live[framework["id"]] for _, framework in rows],
+            "host": [framework.hostname for _, framework in rows],
+            "registered": [framework.registered_time for _, framework in rows],
+            "tasks": [live[framework.id] for _, framework in rows],
         },
     )
 
 
-def resources_table(state: State) -> pd.DataFrame:
+def resources_table(state: ClusterState | State) -> pd.DataFrame:
     """Return the CPUs, memory, disk and ports of all active slaves: total, used, offered and free.
 
     Offered resources are included in the free ones: a framework holds them only until it accepts or declines the offer.
     """
-    slaves = [slave for slave in state["slaves"] if slave["active"]]
-
-    def amount(resources: str, name: str) -> float:
-        amounts = (slave.get(resources, {}).get(name) for slave in slaves)
-        if name == "ports":
-            return float(sum(len(PortRanges.of_mesos(ports)) for ports in amounts))
-        return round(sum(number or 0.0 for number in amounts), 3)
-
+    slaves = [slave for slave in ClusterState.of(state).slaves if slave.active]
     units = {"cpus": "CPUs", "mem": "MB", "disk": "MB", "ports": "ports"}
-    total = [amount("resources", name) for name in units]
-    used = [amount("used_resources", name) for name in units]
+
+    def sums(parts: Sequence[MesosAmounts]) -> list[float]:
+        return [scalar(sum(part.amount(name) for part in parts)) for name in units]
+
+    total, used = sums([slave.resources for slave in slaves]), sums([slave.used_resources for slave in slaves])
     return typed_table(
         RESOURCES,
         {
@@ -200,8 +179,8 @@ def resources_table(state: State) -> pd.DataFrame:
             "unit": list(units.values()),
             "total": total,
             "used": used,
-            "offered": [amount("offered_resources", name) for name in units],
-            "free": _less(total, used),
+            "offered": sums([slave.offered_resources for slave in slaves]),
+            "free": sums([slave.free for slave in slaves]),
             "used_share": [part / whole if whole else np.nan for whole, part in zip(total, used, strict=True)],
         },
     )
@@ -211,14 +190,6 @@ def metrics_table(metrics: Mapping[str, float]) -> pd.DataFrame:
     """Return the metrics in `KEY_METRICS` with value and meaning. The value is NaN if the master does not report it."""
     values = [metrics.get(name, np.nan) for name in KEY_METRICS]
     return typed_table(METRICS, {"metric": list(KEY_METRICS), "value": values, "meaning": list(KEY_METRICS.values())})
-
-
-def _less(total: Sequence[float], used: Sequence[float]) -> list[float]:
-    """Return `total` minus `used` for each pair, rounded to three decimals like the amounts of Mesos.
-
-    Without rounding, 2 - 0.1 - 0.1 would not be 1.8 in floating point.
-    """
-    return [round(whole - part, 3) for whole, part in zip(total, used, strict=True)]
 
 
 def listed_tasks(state: State) -> Iterator[tuple[str | None, Mapping[str, Any]]]:
@@ -232,6 +203,6 @@ def listed_tasks(state: State) -> Iterator[tuple[str | None, Mapping[str, Any]]]
         yield None, task
 
 
-def _attributes(attributes: Mapping[str, Any]) -> str:
-    texts = {name: show(value) if isinstance(value, float) else value for name, value in attributes.items()}
-    return ";".join(f"{name}:{value}" for name, value in sorted(texts.items()))
+def attributes_text(slave: SlaveRecord) -> str:
+    """Return the attributes of a slave as in its flag: `level:3;rack:r1`."""
+    return ";".join(f"{name}:{value}" for name, value in sorted(slave.attribute_texts.items()))

@@ -5,15 +5,14 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any, cast
 
-import msgspec
 import pandas as pd
 import pytest
 
 from runbook.board.readers import reason_to_wait, slaves_frame
-from runbook.board.state import ClusterState, SlaveRecord
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain
 from runbook.services.marathon.fit import fit_table, seen_by
+from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import slaves_table
 
 Json = dict[str, Any]
@@ -80,9 +79,9 @@ def test_marathon_1_1_reads_numeric_attributes_as_empty(version: str, expected: 
 
 def test_the_board_keeps_the_reservations_of_a_slave() -> None:
     entry = {"id": "S0", "hostname": "node0", "resources": ALL, "reserved_resources": {"public": ALL}}
-    slave = msgspec.convert(entry, SlaveRecord)
-    assert list(slave.reserved_resources) == ["public"]
-    table = slaves_frame(cast(ClusterState, SimpleNamespace(slaves=[slave])))
+    cluster = ClusterState.of({"slaves": [entry]})
+    assert list(cluster.slaves[0].reserved_resources) == ["public"]
+    table = slaves_frame(cluster)
     assert reason_to_wait(APP | {"acceptedResourceRoles": ["*"]}, (), table) == "none of 1 slave has room: roles on 1"
 
 
