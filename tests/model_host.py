@@ -35,7 +35,7 @@ from runbook.facts.processes import (
     ProcessTable,
     ProcessWords,
 )
-from runbook.facts.system import Clock, ClockReading, ReaderId, SystemName, Uname
+from runbook.facts.system import Clock, ClockReading, HostPlatform, Platform, ReaderId, SystemName, Uname
 from runbook.facts.units import ManagerEnvironment, SystemdVersion, Unit, UnitState
 from runbook.facts.users import DeniedPaths, UserName
 from runbook.facts.yum import Offer, OfferedPackage
@@ -64,6 +64,7 @@ class ModelHost:
     """The package of each path that has one."""
     sockets: list[ListeningSocket] = field(default_factory=list)
     clock: ClockReading = CLOCK
+    platform: HostPlatform = field(default_factory=HostPlatform)
     given: dict[object, Any] = field(default_factory=dict)
 
     # describing it
@@ -179,6 +180,8 @@ class ModelHost:
                 return tuple(path for path, owner in self.owners.items() if owner == name)
             case PackageFiles(name) | ChangedFiles(name):
                 return () if name in self.packages else None
+            case Platform():
+                return self.platform
             case Clock():
                 return self.clock
             case ListeningSockets():

@@ -1,4 +1,4 @@
-"""Installed packages and their files.
+"""Installed packages and their files, from rpm. Some facts answer from dpkg on a host that it manages (`dpkg.py`).
 
 Sources: rpm(8); answers of rpm 4.11.3 (tests/payloads/centos7/). With a broken database, it prints errors and then
 calls every package "not installed".
@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Self
 
+from runbook.facts import dpkg
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.host import HostFacts
 
@@ -38,15 +39,17 @@ class PackageVersion:
 
 @dataclass(frozen=True)
 class InstalledPackage(Fact[PackageVersion]):
-    """A package by its name; of several versions, the one that rpm lists last."""
+    """A package by its name; of several versions, the one that rpm lists last. Unknown without rpm and dpkg."""
 
     name: str
 
     program = _RPM
-    script = r'''exec rpm -q --qf '%{NAME} %{VERSION}-%{RELEASE} %{INSTALLTIME}\n' "$@"'''
+    script = dpkg.either(dpkg.INSTALLED, r'''exec rpm -q --qf '%{NAME} %{VERSION}-%{RELEASE} %{INSTALLTIME}\n' "$@"''')
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[PackageVersion]]:
+        if dpkg.has_answered(fetched):
+            return {fact: fact._from_dpkg(fetched) for fact in asked}
         if is_broken(fetched):
             return {}
         rows = re.findall(r"(?m)^(\S+) (\S+) (\d+)$", fetched.out)
@@ -56,6 +59,12 @@ class InstalledPackage(Fact[PackageVersion]):
         missing = _NOT_INSTALLED.findall(fetched.out)
         answers: dict[Self, FactAnswer[PackageVersion]] = {fact: Missing() for fact in asked if fact.name in missing}
         return answers | {fact: Found(packages[fact.name]) for fact in asked if fact.name in packages}
+
+    def _from_dpkg(self, fetched: Fetched) -> FactAnswer[PackageVersion]:
+        version = dpkg.version(self.name, fetched)
+        if not isinstance(version, str):
+            return version
+        return Found(PackageVersion(self.name, version, dpkg.installation_time(self.name, fetched)))
 
 
 def installed_version(host: HostFacts, name: str) -> str:
@@ -156,10 +165,12 @@ class OwningPackage(SingleFact[str]):
     path: str
 
     program = _RPM
-    script = r'''exec rpm -qf --qf 'owner %{NAME}\n' "$1"'''
-    statuses = (0, 1)
+    script = dpkg.either(dpkg.OWNER, r'''exec rpm -qf --qf 'owner %{NAME}\n' "$1"''')
+    statuses = (0, 1, 2)
 
     def read(self, fetched: Fetched) -> str | Missing | Unknown:
+        if dpkg.has_answered(fetched):
+            return dpkg.owner(self.path, fetched)
         if is_broken(fetched):
             return fetched.failure(_RPM)
         if "is not owned by any package" in fetched.out or "No such file or directory" in fetched.err:
@@ -174,10 +185,12 @@ class PackageFiles(SingleFact[tuple[str, ...]]):
     name: str
 
     program = _RPM
-    script = 'exec rpm -ql "$1"'
-    statuses = (0, 1)
+    script = dpkg.either(dpkg.FILES, 'exec rpm -ql "$1"')
+    statuses = (0, 1, 2)
 
     def read(self, fetched: Fetched) -> tuple[str, ...] | Missing | Unknown:
+        if dpkg.has_answered(fetched):
+            return dpkg.files(self.name, fetched)
         if _NOT_INSTALLED.search(fetched.out) and not is_broken(fetched):
             return Missing()
         paths = tuple(re.findall(r"(?m)^/.*$", fetched.out))
@@ -210,16 +223,22 @@ class ChangedFiles(SingleFact[tuple[ChangedFile, ...]]):
 
     program = _RPM
     # The last line tells an unchanged package from an rpm that printed nothing.
-    script = r'''rpm -V --nodeps --noscripts "$1"; verified=$?; exec rpm -q --qf "verified $verified\n" "$1"'''
-    statuses = (0, 1)
+    script = dpkg.either(
+        dpkg.CHANGES, r'''rpm -V --nodeps --noscripts "$1"; verified=$?; exec rpm -q --qf "verified $verified\n" "$1"'''
+    )
+    statuses = (0, 1, 2)
     seconds = 300
 
     def read(self, fetched: Fetched) -> tuple[ChangedFile, ...] | Missing | Unknown:
+        if dpkg.has_answered(fetched) and not isinstance(state := dpkg.version(self.name, fetched), str):
+            return state
         if is_broken(fetched):
             return fetched.failure(_RPM)
         if _NOT_INSTALLED.search(fetched.out):
             return Missing()
         files = tuple(ChangedFile(*row) for row in _VERIFIED.findall(fetched.out))
+        if dpkg.has_answered(fetched):
+            files = tuple(replace(file, kind="d") if file.path.startswith(dpkg.DOCUMENTS) else file for file in files)
         if int(re.findall(r"(?m)^verified (\d+)$", fetched.out)[0]) and not files:
             return fetched.failure(_RPM)
         return files

@@ -1,12 +1,15 @@
-"""The host as a whole: its names, its clock, its users and its programs."""
+"""The host as a whole: its names, its clock, its users, its programs, and what the runbook can do there."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Self
 
+from runbook.errors import StepFailed
+from runbook.facts.dpkg import CHOOSE_MANAGER
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.files import FileText, text_of
 from runbook.facts.host import HostFacts
@@ -18,8 +21,89 @@ OS_RELEASE = FileText("/etc/os-release")
 
 def os_release(host: HostFacts) -> dict[str, str]:
     """Return the well-formed variables of os-release(5); none if the file is missing. Raises FactUnknown."""
-    lines = re.findall(r"""(?m)^(\w+)=(["']?)([^"'\n]*)\2[ \t]*$""", text_of(host, OS_RELEASE.path) or "")
+    return _variables(text_of(host, OS_RELEASE.path) or "")
+
+
+def _variables(text: str) -> dict[str, str]:
+    lines = re.findall(r"""(?m)^(\w+)=(["']?)([^"'\n]*)\2[ \t]*$""", text)
     return {name: value for name, _, value in lines}
+
+
+@dataclass(frozen=True)
+class HostPlatform:
+    """The kind of a host. `package_manager`: rpm, dpkg, or empty. `has_systemd`: whether systemd is its init."""
+
+    name: str = "CentOS Linux 7 (Core)"
+    package_manager: str = "rpm"
+    has_systemd: bool = True
+
+
+class Platform(SingleFact[HostPlatform]):
+    """The name of the host's system, its package manager, and whether it runs systemd."""
+
+    program = "the host for its system"
+    # /run/systemd/system is the test of sd_booted(3). A host with another init may have systemctl too.
+    script = f"""{CHOOSE_MANAGER}init=other
+if command -v systemctl >/dev/null; then
+  if [ -d /run/systemd/system ] || systemctl show-environment >/dev/null 2>&1; then init=systemd; fi
+fi
+echo "$manager $init"; [ ! -e /etc/os-release ] || exec cat /etc/os-release"""
+
+    def read(self, fetched: Fetched) -> HostPlatform:
+        manager, init = re.findall(r"\A(rpm|dpkg|none) (systemd|other)\n", fetched.out)[0]
+        name = _variables(fetched.out).get("PRETTY_NAME", "an unnamed Linux")
+        return HostPlatform(name, manager.removeprefix("none"), init == "systemd")
+
+
+class SupportLevel(IntEnum):
+    """What the runbook can do for a daemon. Each level includes the lower ones."""
+
+    READ = 1
+    CHANGE = 2
+    INSTALL = 3
+
+    def __str__(self) -> str:
+        return ", ".join(("read and back up", "verify, change and restart", "install and upgrade")[: self.value])
+
+
+@dataclass(frozen=True)
+class DaemonSupport:
+    """The `level` of support for a daemon on a host. `cause`: why it is not higher. `hint`: what to do instead."""
+
+    level: SupportLevel
+    cause: str = ""
+    hint: str = ""
+
+    def require(self, level: SupportLevel, action: str) -> None:
+        """Raise StepFailed if `action`, such as `restart marathon`, needs a higher level."""
+        if self.level < level:
+            raise StepFailed(f"cannot {action}: {self.cause}", self.hint)
+
+
+def support_for(
+    platform: HostPlatform, *, container: str = "", has_unit: bool = True, is_packaged: bool = True
+) -> DaemonSupport:
+    """Return what the runbook can do for a daemon on a host, and why not more.
+
+    container: the name of the container in which the daemon runs. has_unit: False if it runs, and no unit started it.
+    is_packaged: False if it runs, and does not come from the package in the parameters. The defaults describe a daemon
+    that does not run.
+    """
+    by_hand = "change and restart it with the tool that set it up, one host at a time"
+    own_tool = "install or upgrade it with the tool that set it up, and put the installed version into the parameters"
+    if container:
+        return DaemonSupport(SupportLevel.READ, f"it runs in the container {container}", by_hand)
+    if not platform.has_systemd:
+        return DaemonSupport(SupportLevel.READ, "the host does not run systemd", by_hand)
+    if not has_unit:
+        return DaemonSupport(SupportLevel.READ, "no unit of systemd started it", by_hand)
+    if platform.package_manager != "rpm":
+        manager = platform.package_manager or "neither rpm nor dpkg"
+        cause = f"the runbook installs only with RPM, and {platform.name} has {manager}"
+        return DaemonSupport(SupportLevel.CHANGE, cause, own_tool)
+    if not is_packaged:
+        return DaemonSupport(SupportLevel.CHANGE, "it already runs, but not from that package", own_tool)
+    return DaemonSupport(SupportLevel.INSTALL)
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,10 @@ from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Step
 from runbook.site import Role, Site
 
-DOCKER_PACKAGES = ("docker-engine", "docker-ce", "docker-ee", "docker", "docker-latest", "docker-io", "moby-engine")
+DOCKER_PACKAGES = (
+    *("docker-engine", "docker-ce", "docker-ee", "docker.io", "lxc-docker"),
+    *("docker", "docker-latest", "docker-io", "moby-engine"),
+)
 """The usual names of the package with Docker's daemon."""
 
 _NAMES: Mapping[Role, str] = {
