@@ -112,11 +112,11 @@ class Restart(_BoardStep[App | None]):
     def plan(self, state: App | None) -> Change | None:
         if state is None:
             raise StepFailed(f"{app_id(self.app)} does not exist", "it was deleted meanwhile: select another app")
-        tasks = named_tasks(state["tasks"], self.site)
-        if tasks.empty:
+        ids = sorted(task["id"] for task in state["tasks"])
+        if not ids:
             return None
-        diff = "".join(f"-{task}\n" for task in tasks["task"])
-        summary = f"replace {plural(len(tasks), 'task')}"
+        diff = "".join(f"-{task}\n" for task in ids)
+        summary, tasks = f"replace {plural(len(ids), 'task')}", named_tasks(state["tasks"], self.site)
         change = Change(summary, diff, gate=CHANGE, consequence=f"{self.label}: {summary}", evidence=tasks)
         return self._guarded(change, AppTransition(state, state))
 

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from runbook.board.sources import Publish
 from runbook.board.state import (
-    ContainerRecord,
     Containers,
     MarathonEvent,
     MarathonState,
@@ -183,16 +182,11 @@ def event_of(content: Mapping[str, Any]) -> MarathonEvent:
 
 def docker_containers(hosts: Hosts) -> Containers:
     """List the running containers of each host."""
-    from runbook.services.docker.client import containers_frame, containers_on, problems
+    from runbook.services.docker.client import container_records, containers_on, problems
 
     answers = hosts.examine(containers_on)
-    rows = containers_frame(answers).fillna("").to_dict("records")
-    running = [
-        ContainerRecord(row["host"], row["container"], row["image"], row["status"], row["ports"], row["task"])
-        for row in rows
-    ]
     unreachable = (host for host, answer in answers.items() if isinstance(answer, Unknown) and answer.unreachable)
-    return Containers(running, problems(answers), frozenset(unreachable))
+    return Containers(container_records(answers), problems(answers), frozenset(unreachable))
 
 
 def registry_repositories(registry: Registry, publish: Publish[RegistryState]) -> None:

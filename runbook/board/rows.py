@@ -231,7 +231,15 @@ def container_columns(labels: Labels) -> Sequence[Column]:
 def container_rows(containers: Containers) -> Sequence[Row]:
     """Return a row for each running container, with the app of its task."""
     return [
-        (f"{item.host} {item.name}", item.host, app_of_task(item.task), item.name, item.image, item.status, item.ports)
+        (
+            f"{item.host} {item.name}",
+            item.host,
+            app_of_task(item.task or ""),
+            item.name,
+            item.image,
+            item.status,
+            item.ports,
+        )
         for item in containers.running
     ]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from runbook.errors import RunbookError
 from runbook.services.marathon.client import InstanceView
@@ -12,6 +12,9 @@ from runbook.services.mesos.election import MasterView
 from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.mesos.model import decode_state as decode_state
 from runbook.services.overview.daemon_states import slave_state
+
+if TYPE_CHECKING:
+    from runbook.services.docker.client import ContainerRecord
 
 # ZooKeeper
 
@@ -44,7 +47,7 @@ class MesosState:
 
     def state_of(self, slave: SlaveRecord) -> str:
         """Return `slave_state`, or `draining` for a slave that an operator takes out of use."""
-        state = slave_state(active=slave.active, deactivated=bool(slave.deactivated))
+        state = slave_state(slave)
         is_scheduled = state == "active" and self.draining & {slave.hostname, slave.address}
         return "draining" if is_scheduled or slave.deactivated else state
 
@@ -97,18 +100,6 @@ class MarathonEvent:
 
 
 # Docker
-
-
-@dataclass(frozen=True)
-class ContainerRecord:
-    """A running container."""
-
-    host: str
-    name: str
-    image: str
-    status: str
-    ports: str
-    task: str
 
 
 @dataclass(frozen=True)

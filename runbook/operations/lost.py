@@ -24,7 +24,6 @@ from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.maintenance import is_connected
 from runbook.services.registry.usage import images_from as images_from
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site
@@ -215,8 +214,8 @@ def _among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
     registrations = Registrations.ask(site)
     if registrations.problem is not None:
         raise registrations.problem
-    assert registrations.state is not None
-    for name in _named([slave["pid"] for slave in registrations.state["slaves"] if is_connected(slave)], lost):
+    assert registrations.cluster is not None
+    for name in _named([slave.pid for slave in registrations.cluster.slaves if slave.is_connected], lost):
         yield f"the leading master lists the slave on {name} as active or deactivated"
 
 

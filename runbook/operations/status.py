@@ -16,9 +16,9 @@ from runbook.services.marathon.checks import views_of
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.completeness import app_state
 from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.client import State
-from runbook.services.mesos.election import MasterView, address_of, judge_masters, read_election
+from runbook.services.mesos.election import MasterView, judge_masters, read_election
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.model import ClusterState
 from runbook.services.overview.daemon_states import (
     SILENT,
     UNKNOWN,
@@ -103,7 +103,9 @@ def _ask_mesos(site: Site) -> Iterator[PartStatus]:
         leaders = [master for master in masters.masters if _leads(views[master.name])]
         try:
             yield (
-                slaves_status(site, leaders[0].state()) if leaders else _unknown("slaves", "no leading master answers")
+                slaves_status(site, leaders[0].cluster())
+                if leaders
+                else _unknown("slaves", "no leading master answers")
             )
         except ServiceError as error:
             yield _unknown("slaves", error.message)
@@ -154,18 +156,18 @@ def _with_framework(status: PartStatus, site: Site, views: Sequence[InstanceView
         return status
     try:
         with masters_of(site) as masters:
-            problem = framework_problem(answering[0].framework_id, masters.state())
+            problem = framework_problem(answering[0].framework_id, masters.cluster())
     except ServiceError:
         state = Severity.UNKNOWN if status.state is Severity.OK else status.state
         return replace(status, state=state, summary=f"{status.summary}; its framework in Mesos could not be checked")
     return replace(status, state=Severity.PROBLEM, summary=f"{status.summary}; {problem}") if problem else status
 
 
-def framework_problem(framework_id: str | None, leader: State) -> str:
+def framework_problem(framework_id: str | None, leader: ClusterState) -> str:
     """Return what is wrong with Marathon's framework in the state of the leading master; empty if it is active."""
-    if any(item["id"] == framework_id and item["active"] for item in leader["frameworks"]):
+    if any(item.id == framework_id and item.active for item in leader.frameworks):
         return ""
-    removed = any(item["id"] == framework_id for item in leader.get("completed_frameworks", ()))
+    removed = any(item.id == framework_id for item in leader.completed_frameworks)
     return "Mesos has removed its framework" if removed else "its framework is not active in Mesos"
 
 
@@ -229,14 +231,12 @@ def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
     return _with_causes(status, causes, may_work=not leaders)
 
 
-def slaves_status(site: Site, leader: State) -> PartStatus:
+def slaves_status(site: Site, leader: ClusterState) -> PartStatus:
     """Judge the slaves of a site by the state of the leading master."""
     states, names = {host.name: "not registered" for host in site.having("mesos_slave")}, host_names(site, leader)
     # A host is listed twice until its earlier registration times out: the active one counts.
-    for slave in sorted(leader["slaves"], key=lambda slave: slave.get("active", True)):
-        name = names.get(slave["hostname"]) or names.get(address_of(slave["pid"]).rpartition(":")[0])
-        state = slave_state(active=slave.get("active", True), deactivated=bool(slave.get("deactivated")))
-        states[name or slave["hostname"]] = state
+    for slave in sorted(leader.slaves, key=lambda slave: slave.active):
+        states[names.get(slave.hostname) or names.get(slave.address) or slave.hostname] = slave_state(slave)
     active = sum(state == "active" for state in states.values())
     return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
 

@@ -67,7 +67,9 @@ def replace_lost(operate: Operate, before: Path, after: Path, lost: str) -> None
     site = Site.load(after)
     with masters_of(site) as masters, Marathon.of(site) as marathon:
         until(
-            lambda: not list(stranded_tasks(masters.state(), marathon.tasks(), {}, time.time())), seconds=1500, pause=5
+            lambda: not list(stranded_tasks(masters.cluster(), marathon.tasks(), {}, time.time())),
+            seconds=1500,
+            pause=5,
         )
     assert operate("change_members", after, previous=str(before), lost=lost).outcome == "ok"
     assert {operate(chapter, after, "verify").outcome for chapter in (1, 2, 3)} == {"ok"}

@@ -23,6 +23,7 @@ from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.forecast import Forecast
+from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
 from runbook.steps import Absent, File
 
@@ -141,6 +142,9 @@ class FakeSlaves:
         ]
         frameworks = [{"id": "F", "name": "marathon", "tasks": tasks}]
         return self._state | {"slaves": deepcopy(list(self.slaves.values())), "frameworks": frameworks}
+
+    def cluster(self) -> ClusterState:
+        return ClusterState.of(self.state())
 
     def draining(self) -> frozenset[str]:
         machines = (machine for window in self.windows for machine in window["machine_ids"])

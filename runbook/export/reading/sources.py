@@ -266,9 +266,9 @@ def _ask_mesos(site: Site, content: SourceContent) -> None:
     from runbook.services.mesos.checks import masters_of
 
     with masters_of(site) as masters:
-        for slave in masters.state().get("slaves", ()):
-            attributes = {name: str(value).removesuffix(".0") for name, value in slave.get("attributes", {}).items()}
-            content.slaves.append({**attributes, "hostname": slave["hostname"]})
+        content.slaves.extend(
+            {**slave.attribute_texts, "hostname": slave.hostname} for slave in masters.cluster().slaves
+        )
 
 
 def _ask_registry(site: Site, content: SourceContent) -> None:

@@ -27,7 +27,7 @@ from runbook.services.common.machines import is_numeric, is_relative, normal, ow
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.checks import members_of
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.election import address_of, read_election
+from runbook.services.mesos.election import read_election
 from runbook.site import ROLES, Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config
 from runbook.site.values import Address
@@ -350,8 +350,8 @@ def _lists(site: Site, path: str) -> Iterator[tuple[Role, list[tuple[str, str]]]
         raise RunbookError(f"the slaves could not be listed: the leading master listens on {election.leader.address}")
     protection = Protection.of_mesos(site)
     with MesosMaster(protection.url(election.leader.address), protection=protection) as leader:
-        slaves = leader.state()["slaves"]
-    yield "mesos_slave", [(without_port(address_of(slave["pid"])), slave["hostname"]) for slave in slaves]
+        slaves = leader.cluster().slaves
+    yield "mesos_slave", [(without_port(slave.endpoint), slave.hostname) for slave in slaves]
 
 
 def _placed(discovery: Discovery, role: Role, entries: Iterable[tuple[str, str]]) -> Iterator[str]:

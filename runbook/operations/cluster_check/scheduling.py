@@ -65,8 +65,8 @@ def judge(numbers: SchedulerNumbers, limits: Thresholds, time: float) -> Iterato
             yield Finding(name, "the master does not answer", view.message, view.hint or "read its log (section 2.2.7)")
     if numbers.slaves is not None:
         yield from _slaves(numbers.slaves, limits, time)
-        if numbers.slaves.state is not None:
-            yield from stranded_tasks(numbers.slaves.state, numbers.tasks, numbers.names, time)
+        if numbers.slaves.cluster is not None:
+            yield from stranded_tasks(numbers.slaves.cluster, numbers.tasks, numbers.names, time)
     for instance in numbers.marathons:
         if instance.problem is not None:
             yield Finding(

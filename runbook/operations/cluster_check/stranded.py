@@ -14,20 +14,21 @@ from datetime import UTC, datetime
 
 from runbook.findings import Finding
 from runbook.services.marathon.tables import Task, is_instance
-from runbook.services.mesos.client import State
 from runbook.services.mesos.diagnose import duration
-from runbook.services.mesos.maintenance import is_connected
+from runbook.services.mesos.model import ClusterState
 from runbook.wording import first, plural
 
 CAUSE = "Marathon counts tasks that may be dead"
 
 
-def stranded_tasks(state: State, tasks: Iterable[Task], names: Mapping[str, str], time: float) -> Iterator[Finding]:
+def stranded_tasks(
+    state: ClusterState, tasks: Iterable[Task], names: Mapping[str, str], time: float
+) -> Iterator[Finding]:
     """Yield a finding for each slave with tasks of Marathon that is not connected in the leader's `state`.
 
     `names` maps addresses to host names. `time` is the present, in seconds since 1970.
     """
-    connected = {slave["id"]: is_connected(slave) for slave in state["slaves"]}
+    connected = {slave.id: slave.is_connected for slave in state.slaves}
     apps: dict[tuple[str, bool], list[str]] = {}
     for task in filter(is_instance, tasks):
         if (slave := task.get("slaveId")) and not connected.get(slave):
@@ -42,11 +43,11 @@ def stranded_tasks(state: State, tasks: Iterable[Task], names: Mapping[str, str]
         yield Finding(host, CAUSE, evidence, hint)
 
 
-def _outlook(state: State, time: float) -> str:
+def _outlook(state: ClusterState, time: float) -> str:
     """Return when the leader removes the slaves that have not registered with it. Each election restarts that time."""
-    flags = state.get("flags", {})
+    flags = state.flags
     timeout = flags.get("agent_reregister_timeout") or flags.get("slave_reregister_timeout") or "10mins"
-    end = datetime.fromtimestamp(state.get("elected_time", time), UTC) + duration(timeout)
+    end = datetime.fromtimestamp(state.elected_time or time, UTC) + duration(timeout)
     if end.timestamp() > time:
         return f"Mesos gives up on it at {end:%H:%M} UTC"
     return "Mesos has given up on it, and Marathon replaces them at its next reconciliation"

@@ -290,6 +290,6 @@ def _comparison(site: Site, scenario: Scenario, lanes: list[ServiceLane]) -> Che
     ended = scenario.before.tasks.keys() - ClusterSnapshot.ask(site).tasks.keys()
     rows.append(("tasks", f"ended and replaced, of {len(scenario.before.tasks)}", scenario.tasks, len(ended)))
     table = pd.DataFrame(rows, columns=["subject", "measure", "predicted at most", "measured"])
-    exceeded = table["measured"] > table["predicted at most"]
-    table["result"] = exceeded.map({False: "✓", True: "⚠ more than predicted"})
-    return CheckOutcome(True, f"{health.text}; {exceeded.sum()} of {len(table)} values exceed the prediction", table)
+    exceeded = [measured > predicted for _, _, predicted, measured in rows]
+    table["result"] = ["⚠ more than predicted" if more else "✓" for more in exceeded]
+    return CheckOutcome(True, f"{health.text}; {sum(exceeded)} of {len(rows)} values exceed the prediction", table)

@@ -29,7 +29,7 @@ class Removals:
     def ask(cls, leader: MesosMaster) -> Removals:
         """Ask the leader. Raises ServiceError."""
         metrics = leader.metrics()
-        return cls(leader.state()["id"], sum(metrics.get(name, 0.0) for name in COUNTERS))
+        return cls(leader.cluster().id, sum(metrics.get(name, 0.0) for name in COUNTERS))
 
 
 def removal(leader: MesosMaster, host: HostParameters, before: Removals, patience: float) -> CheckOutcome:

@@ -26,7 +26,6 @@ from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.diagnose import duration
 from runbook.services.mesos.flags import flag_value
-from runbook.services.mesos.tables import tasks_table
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -83,9 +82,9 @@ class ClusterSnapshot:
         registrations, tick = Registrations.ask(site), site.zookeeper.tick_time / 1000
         zookeeper = next((member.host for member in Ensemble.ask(site).leaders), None)
         master, marathon = MasterEnsemble.ask(site).leader, Instances.ask(site).leader
-        if not (zookeeper and master and marathon and registrations.state):
+        if not (zookeeper and master and marathon and registrations.cluster):
             raise NoLeader("ZooKeeper, Mesos or Marathon has no leader", "run the operation cluster_check")
-        flags = registrations.state["flags"]
+        flags = registrations.cluster.flags
         with Marathon.of(site) as client:
             info = client.info()
         session = info["zookeeper_config"].get("zk_session_timeout", 10_000) / 1000
@@ -100,9 +99,8 @@ class ClusterSnapshot:
             "marathon": expiry(session),
             "mesos_slave": ping * (int(flag_value(flags, "max_slave_ping_timeouts")) + 1),
         }
-        hosts = {entry["id"]: host for host, entry in registrations.entries.items()}
-        live = tasks_table(registrations.state).query("live")
-        tasks = {task: hosts.get(slave, slave) for task, slave in zip(live["id"], live["slave_id"], strict=True)}
+        hosts = {slave.id: host for host, slave in registrations.slaves.items()}
+        tasks = {task.id: hosts.get(task.slave_id, task.slave_id) for task in registrations.cluster.live_tasks}
         with MesosMaster.of(site, next(host for host in site.hosts if host.name == master)) as leader:
             removals = Removals.ask(leader)
         leaders: dict[Role, str] = {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}

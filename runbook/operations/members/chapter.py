@@ -239,7 +239,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if not self.site.having("marathon"):
             return Findings(self.site.name, ())
         with masters_of(self.site) as clients, Marathon.of(self.site) as marathon:
-            findings = stranded_tasks(clients.state(), marathon.tasks(), host_names(self._reachable), time.time())
+            findings = stranded_tasks(clients.cluster(), marathon.tasks(), host_names(self._reachable), time.time())
         return Findings(self.site.name, tuple(findings))
 
     def _count_voters(self, hosts: Members, needed: int) -> None:

@@ -194,7 +194,7 @@ class Transition:
                 yield f"the files differ in the section {name}", separately
         if any(self.changes(role) and not self._only_lost_leave(role) for role in REGISTRY_ROLES):
             yield "the host of the registry or of its web UI differs", "move it first, with the operation move_registry"
-        elif self.table().empty:
+        elif not any(map(self.changes, _ACTIONS)):
             yield "both files give the same roles to the same hosts", "edit the hosts in the site's file first"
         for role in ("zookeeper", "mesos_master", "mesos_slave", "marathon"):
             if bool(self.previous.having(role)) != bool(self.site.having(role)):

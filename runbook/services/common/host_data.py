@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
@@ -67,6 +67,11 @@ def host_data(definition: Json) -> tuple[str, ...]:
     `definition` is an app or a pod of Marathon, a task of Mesos, or one container of `docker inspect`.
     """
     return tuple(sorted({str(volume) for volume in data_volumes(definition)}))
+
+
+def with_data(data: Iterable[str]) -> str:
+    """Return the words that name the data of a task after its name; none for a stateless task."""
+    return f" with data in {names}" if (names := ", ".join(data)) else ""
 
 
 def data_volumes(definition: Json) -> tuple[DataVolume, ...]:

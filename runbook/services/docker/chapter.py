@@ -7,8 +7,6 @@ from dataclasses import replace
 from functools import cached_property
 from typing import ClassVar
 
-import pandas as pd
-
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, ServiceError
 from runbook.findings import Findings
@@ -23,7 +21,7 @@ from runbook.services.marathon import temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.deployments import DeployedApp
-from runbook.services.marathon.tables import tasks_of, tasks_table
+from runbook.services.marathon.tables import Task, placed_tasks
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.versions.order import review_route
@@ -151,7 +149,7 @@ class DockerHosts(ChapterWithApps):
         """5.3, check: the app has all its instances, and each runs in a container on its host."""
         return self._check_app(
             f"every instance of {self._name} runs in a container",
-            lambda: checks.in_containers(self._instances, self._tasks(), client.containers(self.members)),
+            lambda: checks.in_containers(self._instances, self._tasks(), self._containers()),
         )
 
     @section("5.3 ps", "The containers of each host")
@@ -163,7 +161,7 @@ class DockerHosts(ChapterWithApps):
     def logs(self) -> Table:
         """5.3: show the last lines that each container of the app printed."""
         tasks = self._tasks_if_known()
-        lines = self._last_lines(tasks_table([]) if tasks is None else tasks)
+        lines = client.logs_frame(self._last_lines(tasks or []))
         unknown = ": unknown, because Marathon does not answer" if tasks is None else ""
         return Table(lines, f"docker logs of {self._name}{unknown}", logs=("last lines",))
 
@@ -219,11 +217,11 @@ class DockerHosts(ChapterWithApps):
         tags = (images[key].tag for key in sorted(images, key=lambda key: key == self.site.mysql.image))
         return next((tag for tag in tags if temporary.can_run_clock(slaves.only(host.name), tag)), None)
 
-    def _tasks(self) -> pd.DataFrame:
+    def _tasks(self) -> list[Task]:
         """Return the app's tasks. Raises ServiceError if Marathon does not answer."""
-        return tasks_of(self.site, self._name) if self._has_marathon else tasks_table([])
+        return placed_tasks(self.site, self._name) if self._has_marathon else []
 
-    def _tasks_if_known(self) -> pd.DataFrame | None:
+    def _tasks_if_known(self) -> list[Task] | None:
         """Return the app's tasks, or None if Marathon does not answer; in apply mode its error is raised."""
         try:
             return self._tasks()
@@ -231,9 +229,12 @@ class DockerHosts(ChapterWithApps):
             record_unavailable(self.mode, error)
             return None
 
-    def _last_lines(self, tasks: pd.DataFrame) -> pd.DataFrame:
-        containers = client.containers(self.members)
-        return client.last_lines(self.members, containers[containers["task"].isin(tasks["task"])])
+    def _containers(self) -> list[client.ContainerRecord]:
+        return client.container_records(self.members.examine(client.containers_on))
+
+    def _last_lines(self, tasks: list[Task]) -> dict[client.ContainerRecord, str]:
+        ids = {task["id"] for task in tasks}
+        return client.last_lines(self.members, [container for container in self._containers() if container.task in ids])
 
     def _check_app(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
         """Run a check of the app. On a site without Marathon it does not apply."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
@@ -23,11 +23,11 @@ from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.docker.client import UNKNOWN_POLICY, DaemonState, daemon_states
+from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited
 from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.tables import runs
+from runbook.services.marathon.tables import Task, runs, task_state
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
@@ -195,30 +195,26 @@ def _still_awaited(
 # the containers of an app
 
 
-def in_containers(instances: int, tasks: pd.DataFrame, containers: pd.DataFrame) -> CheckOutcome:
-    """Check that an app has `instances` running tasks, each in a container on the host that Marathon reports.
-
-    `tasks`: tasks of the app (`tasks_of`); `containers`: containers of all hosts (`client.containers`).
-    """
-    table = tasks[["task", "host", "state"]].merge(
-        containers[["task", "host", "container"]], on=["task", "host"], how="left"
-    )
-    lost = table["container"].isna()
-    up = int((table["state"].isin(["running", "healthy"]) & ~lost).sum())
-    table["container"] = ["✗ none" if none else "✓" for none in lost]
-    text = f"{up} of {instances} run in containers, on {plural(tasks['host'].nunique(), 'host')}"
-    if lost.any():
-        text += f"; no container of {', '.join(table['task'][lost] + ' on ' + table['host'][lost])}"
+def in_containers(instances: int, tasks: Sequence[Task], containers: Sequence[ContainerRecord]) -> CheckOutcome:
+    """Check that an app has `instances` running `tasks` (`placed_tasks`), each in a container on the task's host."""
+    found = {(container.task, container.host) for container in containers}
+    lost = [task for task in tasks if (task["id"], task["host"]) not in found]
+    up = sum(task_state(task) in ("running", "healthy") for task in tasks if task not in lost)
+    text = f"{up} of {instances} run in containers, on {plural(len({task['host'] for task in tasks}), 'host')}"
+    if lost:
+        text += "; no container of " + ", ".join(f"{task['id']} on {task['host']}" for task in lost)
+    rows = [(task["id"], task["host"], task_state(task), "✗ none" if task in lost else "✓") for task in tasks]
+    table = pd.DataFrame(rows, columns=["task", "host", "state", "container"])
     hint = "rerun the cell that deploys the app, or see the findings below"
-    return CheckOutcome(up == instances == len(table), text, table, hint, evaluated=not table.empty)
+    return CheckOutcome(up == instances == len(tasks), text, table, hint, evaluated=bool(tasks))
 
 
-def print_time(instances: int, logs: pd.DataFrame) -> CheckOutcome:
+def print_time(instances: int, logs: Mapping[ContainerRecord, str]) -> CheckOutcome:
     """Check that each of `instances` containers prints the time; `logs` are their last lines (`client.last_lines`)."""
-    silent = logs[~logs["last lines"].str.contains(TIME)]
-    if len(silent):
-        text = f"no time in the log of {', '.join(silent['id'] + ' on ' + silent['host'])}"
+    silent = [f"{container.id[:12]} on {container.host}" for container, log in logs.items() if not re.search(TIME, log)]
+    if silent:
+        text = f"no time in the log of {', '.join(silent)}"
     else:
         text = f"{len(logs)} of {instances} containers run and print the time"
-    holds = silent.empty and len(logs) >= instances
-    return CheckOutcome(holds, text, logs, "read the whole log: docker logs ID", evaluated=not logs.empty)
+    holds = not silent and len(logs) >= instances
+    return CheckOutcome(holds, text, logs_frame(logs), "read the whole log: docker logs ID", evaluated=bool(logs))

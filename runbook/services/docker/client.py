@@ -9,10 +9,10 @@ Variables'; Mesos, src/docker/docker.hpp (DOCKER_NAME_PREFIX).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 import pandas as pd
 
@@ -196,27 +196,44 @@ def containers_on(host: HostFacts) -> HostContainers | Missing:
     for container, details in running.items():
         match host[details]:
             case Found(inspected):
-                tasks[container] = inspected.environment.get(TASK_ID)
+                tasks[container] = inspected.environment.get(TASK_ID) or None
             case Unknown():  # such as with a damaged layer, which must not hide the other containers
                 tasks[container] = None
     return tasks
 
 
-def containers(hosts: Hosts) -> pd.DataFrame:
-    """Return `docker ps` of all hosts that answer, with the Marathon task of each container (<NA> if it has none)."""
-    return containers_frame(hosts.examine(containers_on))
+class ContainerRecord(NamedTuple):
+    """A running container, as `docker ps` shows it. `task`: the id of its Marathon task, if it has one."""
+
+    host: str
+    name: str
+    id: str
+    image: str = ""
+    command: str = ""
+    created: str = ""
+    status: str = ""
+    ports: str = ""
+    task: str | None = None
 
 
-def containers_frame(answers: Mapping[str, HostContainers | Missing | Unknown]) -> pd.DataFrame:
-    """Return a row for each container that `containers_on` found on a host."""
-    rows = [
-        (host, row.name, row.id, row.image, mask(row.command), row.created, row.status, row.ports, task or None)
+def container_records(answers: Mapping[str, HostContainers | Missing | Unknown]) -> list[ContainerRecord]:
+    """Return each container that `containers_on` found on a host."""
+    return [
+        ContainerRecord(host, row.name, row.id, row.image, mask(row.command), row.created, row.status, row.ports, task)
         for host, answer in answers.items()
         if isinstance(answer, Mapping)
         for row, task in answer.items()
     ]
-    columns = ["host", "container", "id", "image", "command", "created", "status", "ports", "task"]
-    return pd.DataFrame(rows, columns=columns, dtype="string")
+
+
+def containers(hosts: Hosts) -> pd.DataFrame:
+    """Return `docker ps` of all hosts that answer, with the Marathon task of each container (<NA> if it has none)."""
+    return containers_frame(container_records(hosts.examine(containers_on)))
+
+
+def containers_frame(records: Sequence[ContainerRecord]) -> pd.DataFrame:
+    """Return a row for each container."""
+    return pd.DataFrame(records, columns=ContainerRecord._fields, dtype="string").rename(columns={"name": "container"})
 
 
 def problems(answers: Mapping[str, HostContainers | Missing | Unknown]) -> dict[str, str]:
@@ -227,24 +244,25 @@ def problems(answers: Mapping[str, HostContainers | Missing | Unknown]) -> dict[
 # docker logs
 
 
-def last_lines(hosts: Hosts, running: pd.DataFrame, lines: int = 5) -> pd.DataFrame:
-    """Return the last `lines` lines that each container in `running` (rows of `containers`) printed.
+def last_lines(hosts: Hosts, running: Sequence[ContainerRecord], lines: int = 5) -> dict[ContainerRecord, str]:
+    """Return the last `lines` lines that each of these containers printed. Logs of other containers are not read."""
 
-    Logs of other containers are not read.
-    """
+    def read(host: HostFacts) -> dict[ContainerRecord, str]:
+        facts = {container: ContainerLog(container.id, lines) for container in running if container.host == host.name}
+        host.load(list(facts.values()))
+        return {container: _log_text(host[fact]) for container, fact in facts.items()}
 
-    def read(host: HostFacts) -> dict[str, str]:
-        facts = [ContainerLog(container_id, lines) for container_id in running["id"][running["host"] == host.name]]
-        host.load(facts)
-        return {fact.id: _log_text(host[fact]) for fact in facts}
-
-    logs: dict[str, str] = {}
-    for answer in hosts.only(*running["host"]).examine(read).values():
+    logs = dict.fromkeys(running, "")
+    for answer in hosts.only(*(container.host for container in running)).examine(read).values():
         if not isinstance(answer, Unknown):
             logs |= answer
-    shown = running[["host", "task", "id"]].reset_index(drop=True)
-    shown["last lines"] = pd.array([logs.get(container_id, "") for container_id in shown["id"]], dtype="string")
-    return shown.assign(id=shown["id"].str[:12])
+    return logs
+
+
+def logs_frame(logs: Mapping[ContainerRecord, str]) -> pd.DataFrame:
+    """Return a row for each container of `last_lines`."""
+    rows = [(container.host, container.task, container.id[:12], text) for container, text in logs.items()]
+    return pd.DataFrame(rows, columns=["host", "task", "id", "last lines"], dtype="string")
 
 
 def _log_text(answer: FactAnswer[LogLines]) -> str:

@@ -5,7 +5,7 @@ Source: formatter.go of Docker 1.11 (the lines of `docker images`).
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import pandas as pd
 
@@ -18,12 +18,14 @@ from runbook.remote.hosts import Hosts
 from runbook.services.docker.client import (
     NOT_INSTALLED,
     EngineInfo,
+    container_records,
     containers_frame,
     containers_on,
     problem_of,
     problems,
 )
 from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
+from runbook.services.marathon.tables import Task, task_state
 from runbook.site import HostParameters, ImageParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import archived_id, by_tag_only, familiar
@@ -136,28 +138,27 @@ def _image_state(needed: ImageParameters | None, tag: str, image_id: str, digest
     return "✗ differs from its archive"
 
 
-def containers_table(hosts: Hosts, tasks: pd.DataFrame | None) -> Table:
+def containers_table(hosts: Hosts, tasks: Sequence[Task] | None) -> Table:
     """Show `docker ps` of each host, compared with Marathon's `tasks` (None if Marathon does not answer).
 
     Tasks without a container and hosts that do not answer have rows of their own.
     """
     answers = hosts.examine(containers_on)
-    frame = containers_frame(answers)
-    states = None if tasks is None else tasks.set_index("task")["state"].to_dict()
-    pairs = zip(frame["container"], frame["task"], strict=True)
-    frame.insert(1, "state", [_container_state(name, None if pd.isna(task) else task, states) for name, task in pairs])
-    frame["id"] = frame["id"].str[:12]
-    rows = frame.to_dict("records")
-    if tasks is not None:
-        for task in tasks[~tasks["task"].isin(frame["task"])].to_dict("records"):
-            state = f"✗ no container of this task ({task['state']})"
-            rows.append({"host": task["host"], "state": state, "task": task["task"]})
+    containers = container_records(answers)
+    states = None if tasks is None else {task["id"]: task_state(task) for task in tasks}
+    frame = containers_frame([container._replace(id=container.id[:12]) for container in containers])
+    frame.insert(1, "state", [_container_state(container.name, container.task, states) for container in containers])
+    rows, found = frame.to_dict("records"), {container.task for container in containers}
+    for task in tasks or ():
+        if task["id"] not in found:
+            state = f"✗ no container of this task ({task_state(task)})"
+            rows.append({"host": task["host"], "state": state, "task": task["id"]})
     rows += [{"host": host, "state": _problem(reason)} for host, reason in problems(answers).items()]
     shown = blank_missing(pd.DataFrame(rows, columns=frame.columns))
     return Table(shown, "docker ps", states=("state",), literal=("command",))
 
 
-def _container_state(name: str, task: str | None, states: Mapping[Hashable, str] | None) -> str:
+def _container_state(name: str, task: str | None, states: Mapping[str, str] | None) -> str:
     if task is None:
         return "⚠ named by Mesos, but without a task" if name.startswith(TASK_PREFIX) else "– not started by Mesos"
     if states is None:

@@ -83,28 +83,32 @@ def tasks_table(tasks: Iterable[Task]) -> pd.DataFrame:
     return typed_table(TASKS, {column: [row[column] for row in rows] for column in TASKS})
 
 
-def tasks_of(site: Site, name: str) -> pd.DataFrame:
-    """Return the tasks of an app (`tasks_table`) with the names of their hosts; no rows if there is no such app.
+def placed_tasks(site: Site, name: str) -> list[Task]:
+    """Return the tasks of an app, with the name of its host in each `host`; none if there is no such app.
 
     Raises ServiceError if Marathon does not answer.
     """
     with Marathon.of(site) as marathon:
         try:
-            tasks = marathon.tasks(name)
+            return with_host_names(marathon.tasks(name), site)
         except NotFound:
-            tasks = []
-    return with_host_names(tasks_table(tasks), site)
+            return []
 
 
-def with_host_names(tasks: pd.DataFrame, site: Site) -> pd.DataFrame:
-    """Replace the addresses of hosts in a table of tasks with the names that the parameters give them."""
+def tasks_of(site: Site, name: str) -> pd.DataFrame:
+    """Return `placed_tasks` as a table."""
+    return tasks_table(placed_tasks(site, name))
+
+
+def with_host_names(tasks: Iterable[Task], site: Site) -> list[Task]:
+    """Replace the addresses of hosts in tasks with the names that the parameters give them."""
     names = host_names(site)
-    return tasks.assign(host=tasks["host"].replace({host: names.get(host, host) for host in set(tasks["host"])}))
+    return [{**task, "host": names.get(task["host"], task["host"])} for task in tasks]
 
 
 def named_tasks(tasks: Iterable[Task], site: Site) -> pd.DataFrame:
     """Return the tasks as a gate shows them: sorted, and without their state and age, which change by themselves."""
-    return with_host_names(tasks_table(sorted(tasks, key=lambda task: task["id"])), site)[["task", "host", "ports"]]
+    return tasks_table(with_host_names(sorted(tasks, key=lambda task: task["id"]), site))[["task", "host", "ports"]]
 
 
 def task_place(task: Task, names: Mapping[str, str]) -> str:

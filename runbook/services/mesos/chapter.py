@@ -291,7 +291,7 @@ class MesosMasters(MesosChapter):
         """Return the CPUs, memory, disk and ports of all active slaves, summed from the state of the leader."""
         with masters_of(self.site) as masters:
             return if_available(
-                self.mode, lambda: _formatted(resources_table(masters.state()), "resources of the active slaves")
+                self.mode, lambda: _formatted(resources_table(masters.cluster()), "resources of the active slaves")
             )
 
     @section("2.3 metrics", "Metrics of the leader")
@@ -410,7 +410,7 @@ class MesosSlaves(MesosChapter):
         """Return a chart of the used and free resources of the slaves, readable for a few slaves or a thousand."""
         with masters_of(self.site) as masters:
             try:
-                state = masters.state()
+                state = masters.cluster()
                 names, table = host_names(self.site, state), slaves_table(state)
                 return Usage(table.assign(host=[names.get(host, host) for host in table["host"]]))
             except RunbookError as error:

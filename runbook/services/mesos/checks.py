@@ -11,8 +11,10 @@ Sources: 'Operational Guide' of Mesos' documentation (how many masters a quorum 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from functools import cached_property, partial
 from typing import Any
 
@@ -36,7 +38,7 @@ from runbook.services.mesos.client import Masters, MesosMaster, State
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
 from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags
 from runbook.services.mesos.model import ClusterState, SlaveRecord
-from runbook.services.mesos.tables import slaves_table
+from runbook.services.mesos.tables import attributes_text
 from runbook.site import HostParameters, Role, Site
 from runbook.views.tables import Table
 from runbook.wording import plural
@@ -499,32 +501,32 @@ class Registrations:
         entries = {host: by_ip[_ip(address)] for host, address in addresses.items() if _ip(address) in by_ip}
         return cls(addresses, state, entries=entries)
 
-    def at_other_ports(self, host: str) -> list[State]:
+    def at_other_ports(self, host: str) -> list[SlaveRecord]:
         """Return the active slaves at the IP address of a host whose port is not that of the parameters."""
         address = self.addresses[host]
-        active = (slave for slave in (self.state or {}).get("slaves", ()) if slave["active"])
-        return [slave for slave in active if (at := address_of(slave["pid"])) != address and _ip(at) == _ip(address)]
+        active = (slave for slave in self.cluster.slaves if slave.active) if self.cluster else ()
+        return [slave for slave in active if slave.endpoint != address and slave.address == _ip(address)]
 
     def is_deactivated(self, host: str) -> bool:
         """Return whether an operator has deactivated or drained the slave of a host (Mesos 1.9 and later)."""
-        return bool(self.entries.get(host, {}).get("deactivated"))
+        return host in self.slaves and bool(self.slaves[host].deactivated)
 
     def registered(self, hosts: Sequence[str], *, or_deactivated: bool = False) -> CheckOutcome:
         """Check that the slaves on `hosts` (host names) are registered with the leader and active.
 
         `or_deactivated`: also accept a slave that an operator has deactivated.
         """
-        if self.state is None:
+        if self.cluster is None:
             assert self.problem is not None
             return CheckOutcome.of_error(self.problem)
-        missing = [host for host in hosts if host not in self.entries]
-        inactive = [host for host in hosts if host in self.entries and not self.entries[host]["active"]]
+        missing = [host for host in hosts if host not in self.slaves]
+        inactive = [host for host in hosts if host in self.slaves and not self.slaves[host].active]
         lost = [host for host in inactive if not self.is_deactivated(host)]
         deactivated = [host for host in inactive if self.is_deactivated(host) and not or_deactivated]
         problems = [f"{', '.join(missing)}: not registered"] if missing else []
         problems += [f"{', '.join(lost)}: does not answer the leader"] if lost else []
         problems += [f"{', '.join(deactivated)}: deactivated, so it receives no tasks"] if deactivated else []
-        leader = address_of(self.state["leader"])
+        leader = address_of(self.cluster.leader or "")
         text = "; ".join(problems) or f"{plural(len(hosts), 'slave is', 'slaves are')} registered with {leader}"
         hint = (
             "read the log of the slave (section 3.2); check that it and the leader reach each other's address and port"
@@ -539,61 +541,52 @@ class Registrations:
         The frame also has the hidden columns `CPUs`, `memory`, `disk` (GB) and `ports` as text: `total / used / free`.
         """
         names = list(self.addresses if hosts is None else hosts)
-        slaves = {} if self.state is None else slaves_table(self.state).set_index("id", drop=False).to_dict("index")
-        rows = [_row(name, slaves[self.entries[name]["id"]] if name in self.entries else None) for name in names]
-        rows = [row | {"state": "deactivated"} if self.is_deactivated(row["host"]) else row for row in rows]
-        if self.problem is not None:
-            rows = [row | {"state": "unknown"} for row in rows]
+        tasks = Counter(task.slave_id for task in self.cluster.live_tasks) if self.cluster else Counter()
+        absent = "not registered" if self.problem is None else "unknown"
+        rows = [
+            {"host": name} | (_row(slave, tasks[slave.id]) if (slave := self.slaves.get(name)) else {"state": absent})
+            for name in names
+        ]
         attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
         frame = pd.DataFrame(rows, columns=[*SLAVE_COLUMNS, *attributes], dtype=object).fillna("")
         frame[list(_AMOUNTS)] = pd.DataFrame(rows, columns=list(_AMOUNTS), dtype="float64")
         order = ["host", "state", *_AMOUNTS, *SLAVE_COLUMNS[2:], *attributes]
         caption = f"Mesos: {plural(len(names), 'slave')}"
-        return Table(frame[order], caption, states=("state",), hidden=("CPUs", "memory", "disk", "ports"))
+        return Table(frame[order], caption, states=("state",), hidden=tuple(_RESOURCES))
 
 
 SLAVE_COLUMNS = [
     *("host", "state", "slave id", "CPUs", "memory", "disk", "ports", "port ranges", "tasks", "registered (UTC)"),
     "version",
 ]
+_RESOURCES = {"CPUs": "cpus", "memory": "mem", "disk": "disk", "ports": "ports"}
+_IN_MB = ("memory", "disk")
+_PARTS = ("total", "used", "free")
 _AMOUNTS = {
-    f"{name} {part}{unit}": f"{column}{suffix}"
-    for name, column, unit in (
-        ("CPUs", "cpus", ""),
-        ("memory", "mem", " (MB)"),
-        ("disk", "disk", " (MB)"),
-        ("ports", "port_count", ""),
-    )
-    for part, suffix in (("total", ""), ("used", "_used"), ("free", "_free"))
+    f"{heading} {part}{' (MB)' if heading in _IN_MB else ''}": (name, part)
+    for heading, name in _RESOURCES.items()
+    for part in _PARTS
 }
-"""The column of `slaves_table` for each amount that is shown."""
+"""The resource and the part of it for each amount that is shown."""
 
 
-def _row(host: str, slave: Mapping[Any, Any] | None) -> dict[str, Any]:
-    if slave is None:
-        return {"host": host, "state": "not registered"}
-    since = slave["registered"] if pd.isna(slave["reregistered"]) else slave["reregistered"]
-    slave = {**slave, "port_count_used": slave["port_count"] - slave["port_count_free"]}
-    ports = slave["port_count"], slave["port_count_used"], slave["port_count_free"]
+def _row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
+    since = slave.reregistered_time or slave.registered_time
+    parts = dict(zip(_PARTS, (slave.resources, slave.used_resources, slave.free), strict=True))
     return {
-        **{heading: slave[column] for heading, column in _AMOUNTS.items()},
-        "host": host,
-        "state": "active" if slave["active"] else "lost",
-        "slave id": slave["id"],
-        "CPUs": _amounts(slave, "cpus"),
-        "memory": _amounts(slave, "mem", 1024),
-        "disk": _amounts(slave, "disk", 1024),
-        "ports": " / ".join(map(str, ports)),
-        "port ranges": slave["ports"],
-        "tasks": slave["tasks"],
-        "registered (UTC)": "" if pd.isna(since) else f"{since:%Y-%m-%d %H:%M:%S}",
-        "attributes": slave["attributes"],
-        "version": slave["version"],
+        **{heading: parts[part].amount(name) for heading, (name, part) in _AMOUNTS.items()},
+        "state": "deactivated" if slave.deactivated else "active" if slave.active else "lost",
+        "slave id": slave.id,
+        "CPUs": " / ".join(f"{part.cpus:.4g}" for part in parts.values()),
+        "memory": " / ".join(f"{part.mem / 1024:.4g}" for part in parts.values()),
+        "disk": " / ".join(f"{part.disk / 1024:.4g}" for part in parts.values()),
+        "ports": " / ".join(str(len(part.ports)) for part in parts.values()),
+        "port ranges": str(slave.resources.ports),
+        "tasks": tasks,
+        "registered (UTC)": f"{datetime.fromtimestamp(since, UTC):%Y-%m-%d %H:%M:%S}" if since else "",
+        "attributes": attributes_text(slave),
+        "version": slave.version,
     }
-
-
-def _amounts(slave: Mapping[Any, Any], name: str, divisor: int = 1) -> str:
-    return " / ".join(f"{slave[column] / divisor:.4g}" for column in (name, f"{name}_used", f"{name}_free"))
 
 
 def _ip(address: str) -> str:

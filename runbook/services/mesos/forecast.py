@@ -41,9 +41,10 @@ from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.configuration import daemon, slave_settings
 from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories, flag_source, same_value
+from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.reset import describe_loss, latest_path, registered_id
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
-from runbook.services.mesos.slave_tasks import SlaveTask, live_tasks
+from runbook.services.mesos.slave_tasks import live_tasks
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload
 from runbook.services.versions.order import awaiting_mesos
 from runbook.site import HostParameters, Site
@@ -89,7 +90,7 @@ class Forecast:
     docker: bool = False
     tasks: tuple[str, ...] | None = None
     problem: str = ""
-    live: tuple[SlaveTask, ...] = ()
+    live: tuple[TaskRecord, ...] = ()
     unified_cgroup: bool = False
     has_destroyed: bool = False
     executors: tuple[str, ...] = ()
@@ -101,7 +102,7 @@ class Forecast:
         """Whether a start would register the slave under a new id while tasks of its host run, or may run."""
         return not self.slave_id and self.tasks != ()
 
-    def endangered(self, destructive: bool = False) -> tuple[SlaveTask, ...]:
+    def endangered(self, destructive: bool = False) -> tuple[TaskRecord, ...]:
         """Return the listed tasks that a start may end. `destructive`: restarts have ended tasks on this cluster."""
         return tuple(
             task
@@ -177,7 +178,7 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     A plan also foresees the restart for a package that is still to be replaced.
     Queries the hosts, their slaves and the leader. Raises no error if one of them does not answer.
     """
-    leader = Registrations.ask(site).state
+    leader = Registrations.ask(site).cluster
     live = {} if leader is None else live_tasks(leader)
     tasks = {slave_id: tuple(map(str, on_slave)) for slave_id, on_slave in live.items()}
     members = {host.name: host for host in hosts}

@@ -26,9 +26,8 @@ from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import Masters, MesosMaster
-from runbook.services.mesos.tables import tasks_table
+from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.site import HostParameters, Site
 from runbook.steps.api import ApiStep
@@ -57,7 +56,7 @@ class MachineState:
     that the leader lists on the host, under any registration. `connected`: the pids of the host's connected slaves.
     """
 
-    slave: Json | None
+    slave: SlaveRecord | None
     windows: Sequence[Json]
     scheduled: Json | None
     down: Sequence[Json]
@@ -67,13 +66,11 @@ class MachineState:
     @classmethod
     def ask(cls, leader: MesosMaster, host: HostParameters) -> MachineState:
         """Ask the leader. Raises ServiceError."""
-        ip, state = ip_of(host), leader.state()
-        slave = Registrations.of({host.name: f"{ip}:"}, state).entries.get(host.name)
-        entries = [entry for entry in state["slaves"] if f"@{ip}:" in entry["pid"]]
-        registrations = [entry["id"] for entry in entries]
-        connected = sorted({entry["pid"] for entry in entries if is_connected(entry)})
-        tasks = tasks_table(state)
-        live = sorted(tasks["id"][tasks["live"] & tasks["slave_id"].isin(registrations)])
+        ip, cluster = ip_of(host), leader.cluster()
+        slave = cluster.slaves_at().get(ip)
+        registrations = {entry.id: entry for entry in cluster.slaves if entry.address == ip}
+        connected = sorted({entry.pid for entry in registrations.values() if entry.is_connected})
+        live = sorted(task.id for task in cluster.live_tasks if task.slave_id in registrations)
         windows = leader.endpoint.get(SCHEDULE).json().get("windows", [])
         down = leader.endpoint.get("/master/maintenance/status").json().get("down_machines", [])
         # Mesos accepts any id, but it has an effect only if both hostname and IP are those that the slave announces.
@@ -82,14 +79,14 @@ class MachineState:
             for window in windows
             for machine in window["machine_ids"]
             if machine.get("ip") == ip and "hostname" in machine
-            if slave is None or machine["hostname"].lower() == slave["hostname"].lower()
+            if slave is None or machine["hostname"].lower() == slave.hostname.lower()
         ]
         return cls(slave, windows, max(ids, key=lambda machine: machine in down, default=None), down, live, connected)
 
     @property
     def is_active(self) -> bool:
         """Whether the slave is connected to the leader, so that the leader knows its tasks and can end them."""
-        return self.slave is not None and is_connected(self.slave)
+        return self.slave is not None and self.slave.is_connected
 
     def accounts_for_tasks(self, hosts: Hosts | None, host: str) -> CheckOutcome:
         """Check that no task runs beyond the reach of the leader: the slave is active, or the host runs nothing.
@@ -111,21 +108,27 @@ class MachineState:
     def mode(self) -> MachineMode:
         if self.scheduled is not None:
             return "down" if self.scheduled in self.down else "draining"
-        if self.slave is None or not self.slave.get("deactivated"):
+        if self.slave is None or not self.slave.deactivated:
             return "up"
-        return "down" if "drain_info" in self.slave else "draining"
+        return "down" if self.slave.drain_info else "draining"
+
+    @property
+    def drain_state(self) -> str:
+        """The progress of DRAIN_AGENT: `DRAINING` or `DRAINED`; empty if it was not called."""
+        return self.slave.drain_info.state if self.slave and self.slave.drain_info else ""
 
     def has_drained(self) -> CheckOutcome:
         """Check that DRAIN_AGENT is not in progress: until it ends, the leader refuses REACTIVATE_AGENT."""
-        draining = (self.slave or {}).get("drain_info", {}).get("state") == "DRAINING"
+        draining = self.drain_state == "DRAINING"
         text = f"it is still ending {plural(len(self.tasks), 'task')}" if draining else "no task is being ended"
         return CheckOutcome(not draining, text, hint="read the log of the slave; run this again when they have ended")
 
     @property
     def has_agent_calls(self) -> bool:
         """Whether both the leader and the slave support DRAIN_AGENT, and the host is in no maintenance window."""
-        slave = self.slave or {}
-        return self.scheduled is None and "deactivated" in slave and "AGENT_DRAINING" in slave.get("capabilities", ())
+        if self.slave is None or self.scheduled is not None:
+            return False
+        return self.slave.deactivated is not None and "AGENT_DRAINING" in self.slave.capabilities
 
 
 @dataclass(frozen=True)
@@ -186,7 +189,7 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         """Return the path and body of the request that sets the mode. Raises StepFailed if there is no such slave."""
         if state.slave is not None and state.has_agent_calls:
             call = {"draining": "DEACTIVATE_AGENT", "down": "DRAIN_AGENT", "up": "REACTIVATE_AGENT"}[self.desired]
-            return "/api/v1", {"type": call, call.lower(): {"agent_id": {"value": state.slave["id"]}}}
+            return "/api/v1", {"type": call, call.lower(): {"agent_id": {"value": state.slave.id}}}
         if "down" in (state.mode, self.desired):
             return f"/master/machine/{self.desired}", [state.scheduled]
         if self.desired == "up":
@@ -201,7 +204,7 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
                 f"the slave of {self.host.name} is not registered, so the hostname that it announces is unknown",
                 "start the slave (chapter 3), or skip this host: it receives no tasks while it is not registered",
             )
-        machine = {"hostname": state.slave["hostname"], "ip": ip_of(self.host)}
+        machine = {"hostname": state.slave.hostname, "ip": ip_of(self.host)}
         # Without a duration the window lasts until the slave is returned.
         window = {"machine_ids": [machine], "unavailability": {"start": {"nanoseconds": time.time_ns()}}}
         return SCHEDULE, {"windows": [*state.windows, window]}
@@ -215,9 +218,7 @@ def is_idle(site: Site, masters: Masters, host: HostParameters, hosts: Hosts | N
     machine, hint = MachineState.ask(masters.leader(), host), f"read the log of the slave on {host.name}"
     if machine.mode != "down":
         return CheckOutcome(False, f"it is {machine.mode}, and may receive tasks", hint="drain it again")
-    if machine.slave is not None:
-        state = machine.slave.get("drain_info", {}).get("state", "still registered")
-        if state != "DRAINED":
-            return CheckOutcome(False, f"{machine.slave['id']} is {state}", hint=hint)
+    if machine.slave is not None and machine.drain_state != "DRAINED":
+        return CheckOutcome(False, f"{machine.slave.id} is {machine.drain_state or 'still registered'}", hint=hint)
     with Hosts.of(site) if hosts is None else nullcontext(hosts) as connections:
         return MesosWorkload.ask(connections, host.name).empty()

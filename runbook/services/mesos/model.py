@@ -11,14 +11,15 @@ Source: recorded from Mesos 0.28.0 and 1.11.0; 'HTTP Endpoints' of Mesos' docume
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 from typing import Any
 
 import msgspec
+from msgspec.structs import force_setattr
 
 from runbook.errors import UnexpectedAnswer
-from runbook.services.common.host_data import host_data
+from runbook.services.common.host_data import host_data, with_data
 from runbook.services.common.http.client import Answer
 from runbook.services.mesos.resources import scalar, show
 from runbook.site.ports import PortRanges
@@ -122,7 +123,11 @@ class TaskUpdate(msgspec.Struct, frozen=True, gc=False):
 
 
 class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A task of any framework."""
+    """A task of any framework. `str()` names it, with its data, for a gate.
+
+    The framework that lists it sets `framework` to its name, and `checkpointed`: without that, the task ends when its
+    slave stops ('Slave Recovery' in the documentation of Mesos). An orphan has the defaults.
+    """
 
     id: str
     name: str = ""
@@ -132,6 +137,11 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     resources: MesosAmounts = MesosAmounts()
     statuses: list[TaskUpdate] = []
     container: msgspec.Raw = _EMPTY
+    framework: str | None = None
+    checkpointed: bool = True
+
+    def __str__(self) -> str:
+        return f"{self.id} ({self.state}, {self.framework or self.framework_id}){with_data(self.data)}"
 
     @property
     def is_live(self) -> bool:
@@ -173,7 +183,7 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FrameworkRecord(msgspec.Struct, frozen=True):
-    """A framework with its tasks. Without `checkpoint`, they end when their slave stops."""
+    """A framework with its tasks."""
 
     id: str
     name: str = ""
@@ -187,6 +197,11 @@ class FrameworkRecord(msgspec.Struct, frozen=True):
     failover_timeout: float | None = None
     registered_time: float | None = None
     used_resources: MesosAmounts = MesosAmounts()
+
+    def __post_init__(self) -> None:
+        for task in self.all_tasks:
+            force_setattr(task, "framework", self.name)
+            force_setattr(task, "checkpointed", self.checkpoint is not False)
 
     @property
     def all_tasks(self) -> Sequence[TaskRecord]:
@@ -241,6 +256,14 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         """The completed tasks that failed or were lost, the last one first. Mesos keeps up to 1000 per framework."""
         ended = (task for framework in self.frameworks for task in framework.completed_tasks if task.state in FAILED)
         return sorted(ended, key=lambda task: task.ended or 0.0, reverse=True)
+
+    def slaves_at(self, expected: Collection[str] = ()) -> dict[str, SlaveRecord]:
+        """Return the slave at each IP address. Of several, one whose `ip:port` is `expected` counts.
+
+        Among equals the active one counts: a slave that registered again is listed beside its earlier registration.
+        """
+        ranked = sorted(self.slaves, key=lambda slave: (slave.endpoint in expected, slave.active))
+        return {slave.address: slave for slave in ranked}
 
     def framework(self, framework_id: str | None) -> FrameworkRecord | None:
         """Return the registered framework with this id, or None."""

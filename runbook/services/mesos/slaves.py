@@ -38,10 +38,11 @@ from runbook.services.mesos.flags import (
 )
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecasts, slave_states
 from runbook.services.mesos.guards import INTERRUPT
+from runbook.services.mesos.model import SlaveRecord, TaskRecord
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
 from runbook.services.mesos.resources import parse_attributes
-from runbook.services.mesos.slave_tasks import SlaveTask, ended_tasks
+from runbook.services.mesos.slave_tasks import ended_tasks
 from runbook.services.versions.order import UpgradeOrder
 from runbook.site import HostParameters, Site
 from runbook.site.ports import PortRanges
@@ -134,9 +135,9 @@ class RollingSlaves:
             return CheckOutcome(False, f"could not read {program}.INFO: no {program}.INFO yet")
         destroyed = DESTROYED.findall("\n".join(lines))
         registrations = Registrations.ask(self.site)
-        if registrations.state is None or host.name not in registrations.entries:
+        if registrations.cluster is None or host.name not in registrations.slaves:
             return registrations.registered([host.name])
-        ended = ended_tasks(before.live, registrations.state, destroyed)
+        ended = ended_tasks(before.live, registrations.cluster, destroyed)
         self._remember(before, ended)
         if not ended:
             return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before.live), 'task')} was lost")
@@ -144,7 +145,7 @@ class RollingSlaves:
         hint = f"read {program}.INFO there; drain the other slaves before their restarts (drain_slaves)"
         return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
 
-    def _remember(self, before: Forecast, ended: Sequence[SlaveTask]) -> None:
+    def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
         """Keep on the host, for later runs, whether its restart ended tasks that should have survived."""
         host, name = self.hosts.only(before.host), "tasks that the restart ended"
         if lost := "".join(f"{task}\n" for task in ended if task.checkpointed):
@@ -239,11 +240,11 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
 def offered(site: Site, hosts: Hosts) -> CheckOutcome:
     """Check that the slaves of these hosts offer the ports in the parameters and run with the configured flags."""
     registrations = Registrations.ask(site)
-    if registrations.state is None:
+    if registrations.cluster is None:
         assert registrations.problem is not None
         return CheckOutcome.of_error(registrations.problem)
     states = slave_states(site, tuple(hosts))
-    offers = [_Offer.of(site, host, registrations.entries.get(host.name), states.get(host.name)) for host in hosts]
+    offers = [_Offer.of(site, host, registrations.slaves.get(host.name), states.get(host.name)) for host in hosts]
     others = {host.name: registrations.at_other_ports(host.name) for host in hosts}
     offers = [offer.beside(others[offer.host]) for offer in offers]
     table = pd.DataFrame([offer.row for offer in offers], columns=["host", "ports", "containerizers", "findings"])
@@ -266,28 +267,25 @@ class _Offer:
     containerizers: str = ""
 
     @classmethod
-    def of(cls, site: Site, host: HostParameters, entry: State | None, state: State | None) -> _Offer:
+    def of(cls, site: Site, host: HostParameters, entry: SlaveRecord | None, state: State | None) -> _Offer:
         """Compare the entry of a slave in the leader's state, and its own state, with the parameters."""
         if entry is None:
             return cls(host.name, ["not registered"])
-        ports, desired = PortRanges.of_mesos(entry["resources"].get("ports")), site.mesos.slave.ports
+        ports, desired = entry.resources.ports, site.mesos.slave.ports
         problems = [] if ports == desired else [f"it offers {ports}, expected {desired}"]
         flags = state["flags"] if state is not None else {}
         if not flags:
             warning = f"its port {site.mesos.slave.port} does not answer this machine"
             return cls(host.name, problems, [warning], str(ports))
-        detected = {"ip": ip_of(host), "hostname": entry["hostname"]}  # the entry was found by that address
+        detected = {"ip": ip_of(host), "hostname": entry.hostname}  # the entry was found by that address
         problems += flag_differences(running_slave_flags(site, host), detected | flags, host)
         return cls(
             host.name, problems, list(_warnings(site, flags, ports)), str(ports), flags.get("containerizers", "")
         )
 
-    def beside(self, slaves: Sequence[State]) -> _Offer:
+    def beside(self, slaves: Sequence[SlaveRecord]) -> _Offer:
         """Return the offer with a problem for each of these slaves, which run on the same host at other ports."""
-        problems = (
-            f"a slave at another port, {slave['pid']}, offers {PortRanges.of_mesos(slave['resources'].get('ports'))}"
-            for slave in slaves
-        )
+        problems = (f"a slave at another port, {slave.pid}, offers {slave.resources.ports}" for slave in slaves)
         return replace(self, problems=[*self.problems, *problems])
 
     @property

@@ -125,12 +125,8 @@ def slaves_table(state: ClusterState | State) -> pd.DataFrame:
 
 def tasks_table(state: ClusterState | State) -> pd.DataFrame:
     """Return all tasks in the state of the master, including those that have ended."""
-    cluster = ClusterState.of(state)
-    tasks = cluster.all_tasks
-    frameworks = (*cluster.frameworks, *cluster.completed_frameworks)
-    names: list[str | None] = [framework.name for framework in frameworks for _ in framework.all_tasks]
-    columns = {name: [getattr(task, name) for task in tasks] for name in ("id", "framework_id", "slave_id", "state")}
-    columns["framework"] = names + [None] * len(cluster.orphan_tasks)
+    tasks = ClusterState.of(state).all_tasks
+    columns = {name: [getattr(task, name) for task in tasks] for name in TASKS if name != "live"}
     columns["live"] = [task.is_live for task in tasks]
     return typed_table(TASKS, columns)
 

@@ -24,8 +24,7 @@ from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
-from runbook.services.common.host_data import host_data
-from runbook.services.mesos.slave_tasks import with_data
+from runbook.services.common.host_data import host_data, with_data
 from runbook.wording import first, plural
 
 WORKLOAD_FACTS = (ReaderId(), Environments(), Unit("docker"), RunningContainers())

@@ -24,7 +24,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts
-from runbook.services.marathon.tables import STARTED, tasks_of
+from runbook.services.marathon.tables import STARTED, Task, placed_tasks, seconds, task_state
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import UNFINISHED
@@ -56,23 +56,21 @@ class Placement:
     @classmethod
     def find(cls, site: Site) -> Placement:
         """Ask Marathon where the server runs. Raises NotReady if no task runs, and the errors of Marathon's client."""
-        return cls.of(site, tasks_of(site, site.mysql.app))
+        return cls.of(site, placed_tasks(site, site.mysql.app))
 
     @classmethod
-    def of(cls, site: Site, tasks: pd.DataFrame) -> Placement:
-        """Return the place of the newest running task in `tasks` (`tasks_of`). Raises NotReady if none runs."""
+    def of(cls, site: Site, tasks: Sequence[Task]) -> Placement:
+        """Return the place of the newest running task in `tasks` (`placed_tasks`). Raises NotReady if none runs."""
         name = app_id(site.mysql.app)
-        running = tasks[tasks["state"].isin(STARTED) & (tasks["ports"] != "")].sort_values("started")
-        if running.empty:
-            others = ", ".join(f"{task} is {state}" for task, state in zip(tasks["task"], tasks["state"], strict=True))
+        running = [task for task in tasks if task_state(task) in STARTED and task.get("ports")]
+        if not running:
+            others = ", ".join(f"{task['id']} is {task_state(task)}" for task in tasks)
             raise NotReady(
                 f"no task of {name} runs{others and f': {others}'}", "deploy it (section 6.2), or run the diagnosis"
             )
-        task = running.iloc[-1]
-        addresses = {host.name: host.address for host in site.hosts}
-        host = str(task["host"])
-        port = int(str(task["ports"]).partition(",")[0])
-        return cls(str(task["task"]), host, addresses.get(host, host), port, str(task["state"]))
+        task = max(running, key=lambda task: seconds(task["startedAt"]) or 0.0)
+        address = next((host.address for host in site.hosts if host.name == task["host"]), task["host"])
+        return cls(task["id"], task["host"], address, task["ports"][0], task_state(task))
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"

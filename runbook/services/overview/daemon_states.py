@@ -5,6 +5,7 @@ from __future__ import annotations
 from runbook.errors import NotReady, RunbookError
 from runbook.services.marathon.client import InstanceView, may_serve
 from runbook.services.mesos.election import MasterView
+from runbook.services.mesos.model import SlaveRecord
 
 UNKNOWN = "unknown"
 """The daemon could not be asked, and may serve others: a time-out, no route, a certificate, wrong credentials."""
@@ -37,8 +38,8 @@ def instance_state(view: InstanceView) -> str:
     return "leader" if view.leader == view.address else "standby"
 
 
-def slave_state(*, active: bool, deactivated: bool) -> str:
+def slave_state(slave: SlaveRecord) -> str:
     """Return the state of a slave that the leading master lists."""
-    if deactivated:
+    if slave.deactivated:
         return "deactivated"
-    return "active" if active else "inactive"
+    return "active" if slave.active else "inactive"

@@ -406,7 +406,7 @@ def written_and_read(site: Site) -> CheckOutcome:
             rows.append((writer.name, reader.name, content == token, round(1000 * (time.monotonic() - began), 1)))
     table = pd.DataFrame(rows, columns=["written through", "read through", "read", "milliseconds"])
     shown = table.assign(read=table["read"].map({True: "✓ the same", False: "✗ something else"}))
-    return CheckOutcome(bool(table["read"].all()), f"{len(rows)} znodes written and read", shown, _DIAGNOSE)
+    return CheckOutcome(all(same for _, _, same, _ in rows), f"{len(rows)} znodes written and read", shown, _DIAGNOSE)
 
 
 def _parents(path: str) -> list[str]:
@@ -462,16 +462,19 @@ def read_alike(site: Site) -> CheckOutcome:
         text = f"{', '.join(standalone)}: standalone" if standalone else outcome.text
         return replace(outcome, holds=False, text=text, hint=_DIAGNOSE)
     paths = list(dict.fromkeys(("/", "/zookeeper", site.mesos.zk_path, site.marathon.zk_path)))
-    rows = []
+    stats = {}
     with ExitStack() as sessions:
         for host in site.having("zookeeper"):
             client = sessions.enter_context(session(f"{host.address}:{port}"))
             client.sync("/")
-            rows.append({"member": host.name} | {path: _describe_stat(client.exists(path)) for path in paths})
-        ensemble = Ensemble.ask(site)
-    table = pd.DataFrame(rows)
-    table.insert(1, "epoch", [member.stats.epoch if member.stats else None for member in ensemble.members])
-    different = [column for column in ("epoch", *paths) if table[column].nunique(dropna=False) > 1]
+            stats[host.name] = {path: client.exists(path) for path in paths}
+        epochs = [member.stats.epoch if member.stats else None for member in Ensemble.ask(site).members]
+    different = ["epoch"] if len(set(epochs)) > 1 else []
+    different += [path for path in paths if len({own[path] for own in stats.values()}) > 1]
+    table = pd.DataFrame(
+        {"member": host, "epoch": epoch} | {path: _describe_stat(stat) for path, stat in own.items()}
+        for (host, own), epoch in zip(stats.items(), epochs, strict=True)
+    )
     text = f"{', '.join(different)} differ between members" if different else f"{len(paths)} znodes are the same"
     return CheckOutcome(not different, f"{text} (read only)", table, _DIAGNOSE)
 

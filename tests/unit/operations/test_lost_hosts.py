@@ -105,7 +105,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
 @pytest.mark.parametrize("closed", [TimeoutError, ConnectionRefusedError])
 def test_host_that_is_switched_off_is_lost(cluster: Cluster, closed: type[OSError]) -> None:
     cluster.closed = closed
-    cluster.slaves = [{"pid": f"slave(1)@{LOST}:5051", "active": False}]
+    cluster.slaves = [{"id": "S3", "pid": f"slave(1)@{LOST}:5051", "active": False}]
     assert losses().do_not_run().holds
 
 
@@ -132,8 +132,14 @@ def test_ssh_server_that_allows_no_login_proves_that_the_host_runs() -> None:
         ({"members": (member("node1", "leader", 2), member("node2", "follower"))}, "2 followers, of which 1 answer"),
         ({"election": Election(replicas=(f"{LOST}:8150",))}, "the master on node3 has a session"),
         ({"election": Election((MasterRecord(1, f"{LOST}:8150", ""),))}, "the master on node3 has a session"),
-        ({"slaves": [{"pid": f"slave(1)@{LOST}:5051", "active": True}]}, "lists the slave on node3 as active"),
-        ({"slaves": [{"pid": f"slave(1)@{LOST}:5051", "active": False, "deactivated": True}]}, "the slave on node3"),
+        (
+            {"slaves": [{"id": "S3", "pid": f"slave(1)@{LOST}:5051", "active": True}]},
+            "lists the slave on node3 as active",
+        ),
+        (
+            {"slaves": [{"id": "S3", "pid": f"slave(1)@{LOST}:5051", "active": False, "deactivated": True}]},
+            "the slave on node3",
+        ),
         ({"marathon": f"{LOST}:8080"}, "Marathon's leader is on node3"),
     ],
 )

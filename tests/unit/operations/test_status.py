@@ -34,6 +34,7 @@ from runbook.services.marathon import checks
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
+from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site
@@ -141,9 +142,9 @@ def test_masters_are_not_well_if_verify_fails(
 
 def test_a_slave_that_registered_again_counts_once() -> None:
     def slave(number: int, active: bool) -> dict[str, Any]:
-        return {"hostname": f"h{number}", "pid": f"slave(1)@198.51.100.1{number}:5051", "active": active}
+        return {"id": "S", "hostname": f"h{number}", "pid": f"slave(1)@198.51.100.1{number}:5051", "active": active}
 
-    part = slaves_status(site(), {"slaves": [slave(1, True), slave(1, False), slave(2, False)]})
+    part = slaves_status(site(), ClusterState.of({"slaves": [slave(1, True), slave(1, False), slave(2, False)]}))
     assert (part.state, part.members) == (WARNING, {"node1": "active", "node2": "inactive", "node3": "not registered"})
 
 
@@ -251,4 +252,4 @@ def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_d
     ],
 )
 def test_a_marathon_that_answers_needs_its_framework(listed: list[Any], completed: list[Any], problem: str) -> None:
-    assert framework_problem("F", {"frameworks": listed, "completed_frameworks": completed}) == problem
+    assert framework_problem("F", ClusterState.of({"frameworks": listed, "completed_frameworks": completed})) == problem

@@ -31,6 +31,7 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.diagnose import KNOWN as OF_MESOS
 from runbook.services.mesos.maintenance import MachineState
+from runbook.services.mesos.model import SlaveDrain, SlaveRecord
 from runbook.services.mesos.packaging import SlavePackaging
 from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.workload import MesosWorkload
@@ -112,7 +113,7 @@ def test_a_slave_that_comes_back_deactivated_is_reactivated(monkeypatch: pytest.
 
 @pytest.mark.parametrize(("state", "holds"), [("DRAINING", False), ("DRAINED", True)])
 def test_a_slave_is_reactivated_only_after_its_drain(state: str, holds: bool) -> None:
-    assert MachineState({"drain_info": {"state": state}}, (), None, ()).has_drained().holds is holds
+    assert MachineState(SlaveRecord("S0", drain_info=SlaveDrain(state)), (), None, ()).has_drained().holds is holds
 
 
 @pytest.mark.parametrize("active", [True, False])
@@ -121,7 +122,8 @@ def test_a_second_slave_on_a_host_is_not_taken_for_its_own(active: bool) -> None
     own = state["slaves"][0] | {"active": active}
     second = own | {"id": "by hand", "active": True, "pid": own["pid"].replace(":5051", ":5052")}
     registrations = Registrations.of({"node": own["pid"].partition("@")[2]}, state | {"slaves": [own, second]})
-    assert (registrations.entries["node"], registrations.at_other_ports("node")) == (own, [second])
+    assert registrations.slaves["node"].pid == own["pid"]
+    assert [slave.pid for slave in registrations.at_other_ports("node")] == [second["pid"]]
 
 
 def test_a_host_with_two_slaves_cannot_be_drained(monkeypatch: pytest.MonkeyPatch) -> None:

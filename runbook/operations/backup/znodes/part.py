@@ -36,7 +36,6 @@ from runbook.remote.diff import before_after
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, listening
-from runbook.services.common.host_data import host_data
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon
@@ -48,9 +47,8 @@ from runbook.services.marathon.restore_guard import (
     state_is_whole,
 )
 from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.client import State
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.tables import TERMINAL, listed_tasks
+from runbook.services.mesos.model import ClusterState
 from runbook.site import HostParameters
 from runbook.store import Backup, BackupWriter
 from runbook.wording import first, plural, size
@@ -201,15 +199,15 @@ class MarathonZnodes(RestorablePart):
             raise BackupError(message, "name an earlier backup with --backup")
         require_writable(parsed(backup.chunks(ENTRY)), digests_of(self.site))
         with masters_of(self.site) as masters:
-            state = masters.state()
+            state = masters.cluster()
         _require_framework(state, saved.framework, current.framework if current else None)
         names = host_names(self.site, state)
-        hosts = {slave["id"]: names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
+        hosts = {slave.id: names.get(slave.hostname, slave.hostname) for slave in state.slaves}
         listed = StoredTasks(parsed(backup.chunks(ENTRY)))
         killed = sorted(
-            (task["id"], hosts.get(task["slave_id"], task["slave_id"]), ", ".join(host_data(task)))
-            for task in _live_tasks(state, {saved.framework})
-            if task["id"] not in listed
+            (task.id, hosts.get(task.slave_id, task.slave_id), ", ".join(task.data))
+            for task in state.live_tasks
+            if task.framework_id == saved.framework and task.id not in listed
         )
         question = (
             f"replace Marathon's state in {self.site.marathon.zk_path}. When Marathon starts, all apps are as in the "
@@ -300,22 +298,18 @@ def _replaces_state(plan: RestorePlan) -> bool:
     return any(difference.subject == ITEM for difference in plan.differences)
 
 
-def _live_tasks(state: State, frameworks: set[str | None]) -> list[Any]:
-    tasks = (task for _, task in listed_tasks(state))
-    return [task for task in tasks if task["framework_id"] in frameworks and task["state"] not in TERMINAL]
-
-
-def _require_framework(state: State, saved: str | None, current: str | None) -> None:
+def _require_framework(state: ClusterState, saved: str | None, current: str | None) -> None:
     """Raise StepFailed if Marathon cannot return under the saved framework id, or would leave tasks behind."""
     hint = "restore the apps instead, through Marathon's API: runbook restore SITE --from DIR --only apps"
-    if saved in {framework["id"] for framework in state.get("completed_frameworks", ())}:
+    if saved in {framework.id for framework in state.completed_frameworks}:
         raise StepFailed(f"Mesos has removed the framework {saved} of the backup, and refuses its id", hint)
-    named = {framework["id"] for framework in state["frameworks"] if framework.get("name") == "marathon"}
+    named = {framework.id for framework in state.frameworks if framework.name == "marathon"}
     # After a failover the leader has no name for a framework that is stopped, so it may be Marathon.
-    unnamed = set(state.get("unregistered_frameworks", ()))
-    unnamed |= {framework["id"] for framework in state["frameworks"] if not framework.get("name")}
-    if tasks := _live_tasks(state, {current, *named, *unnamed} - {saved}):
-        frameworks = ", ".join(sorted({task["framework_id"] for task in tasks}))
+    unnamed = set(state.unregistered_frameworks)
+    unnamed |= {framework.id for framework in state.frameworks if not framework.name}
+    others = {current, *named, *unnamed} - {saved}
+    if tasks := [task for task in state.live_tasks if task.framework_id in others]:
+        frameworks = ", ".join(sorted({task.framework_id for task in tasks}))
         raise StepFailed(
             f"the backup has the framework id {saved or 'none'}, but {plural(len(tasks), 'task')} of {frameworks} "
             "would keep running, and would start a second time",

@@ -47,6 +47,7 @@ from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
 from runbook.services.marathon import restore_guard, steps
 from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper import process
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
@@ -104,7 +105,9 @@ def part(port: int, unit: SimpleNamespace) -> MarathonZnodes:
 def mesos(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     """The state of the leading master, in which the framework has two tasks."""
     state = {"slaves": [{"id": "S1", "hostname": "127.0.0.1"}], "frameworks": [framework(FRAMEWORK, LISTED, LATER)]}
-    monkeypatch.setattr(znodes, "masters_of", lambda site: nullcontext(SimpleNamespace(state=lambda: state)))
+    monkeypatch.setattr(
+        znodes, "masters_of", lambda site: nullcontext(SimpleNamespace(cluster=lambda: ClusterState.of(state)))
+    )
     return state
 
 

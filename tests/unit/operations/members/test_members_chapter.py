@@ -19,6 +19,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.maintenance import MachineState
+from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.workload import MesosWorkload
 
 Remove = Callable[[Printed], None]
@@ -29,7 +30,7 @@ def actions(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What is done to the slave, which the leader lists."""
     actions: list[str] = []
     monkeypatch.setattr(Masters, "leader", lambda masters: None)
-    monkeypatch.setattr(MachineState, "ask", lambda leader, host: MachineState({"id": "S4"}, (), None, ()))
+    monkeypatch.setattr(MachineState, "ask", lambda leader, host: MachineState(SlaveRecord("S4"), (), None, ()))
     monkeypatch.setattr(ChangeMembers, "_drain", lambda *_: actions.append("drain"))
     monkeypatch.setattr(Hosts, "apply", lambda *_: actions.append("stop"))
     monkeypatch.setattr(MesosWorkload, "ask", lambda *_: MesosWorkload())

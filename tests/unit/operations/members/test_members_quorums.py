@@ -36,6 +36,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView
+from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import ZooCfg, server_lines
@@ -240,7 +241,7 @@ def test_stopped_masters_leave_first_and_the_leader_last(first: str, second: str
 def test_tasks_of_a_lost_host_are_reported_at_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
     task = {"appId": "/hello", "host": FIVE.hosts[4].address, "slaveId": "S5", "version": "2016-05-31T00:00:00.000Z"}
     monkeypatch.setattr(chapter, "completeness", lambda _: CheckOutcome(True, "all daemons are part of the cluster"))
-    monkeypatch.setattr(Masters, "state", lambda _: {"slaves": []})
+    monkeypatch.setattr(Masters, "cluster", lambda _: ClusterState.of({}))
     monkeypatch.setattr(Marathon, "tasks", lambda _: [task])
     members = operation(FIVE, with_roles(THREE, node1=("marathon",)), "node5")
     members._reachable = FIVE

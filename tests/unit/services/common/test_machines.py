@@ -79,7 +79,7 @@ def test_the_names_of_a_url_cost_one_login(fleet: Fleet, monkeypatch: pytest.Mon
 def test_tasks_are_matched_however_they_are_spelled(monkeypatch: pytest.MonkeyPatch) -> None:
     answer(monkeypatch, {"b": machine(OTHER, hostname="b.example"), "c": machine(hostname="stopped.example")})
     slaves = [("Public.example", INNER), ("second", OTHER), ("b.other", OUTER), ("twin", INNER), ("twin", OTHER)]
-    state = {"slaves": [{"hostname": name, "pid": f"slave(1)@{ip}:5051"} for name, ip in slaves]}
+    state = {"slaves": [{"id": name, "hostname": name, "pid": f"slave(1)@{ip}:5051"} for name, ip in slaves]}
     names = host_names(Access().site([INNER, "b", "c"]), state)
     expected = {"PUBLIC.example.": "192-0-2-1", "second": "b", OTHER: "b", "stopped": "c"}
     assert {spelling: names[spelling] for spelling in expected} == expected

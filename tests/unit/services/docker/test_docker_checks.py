@@ -5,12 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-import pandas as pd
 import pytest
 from registry_site import site
 
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks, in_containers, print_time
-from runbook.services.docker.client import DaemonState, RunningContainer
+from runbook.services.docker.client import ContainerRecord, DaemonState, RunningContainer
 
 NODE2 = site().hosts[1]
 REGISTRY = RunningContainer("registry", "always", "registry:2.3.0")
@@ -90,8 +89,14 @@ def test_only_running_docker_tasks_count() -> None:
 
 # the containers of an app
 
-APP = pd.DataFrame({"task": ["app.1", "app.2"], "host": ["node1", "node2"], "state": ["running", "healthy"]})
-CONTAINERS = APP[["task", "host"]].assign(container="mesos-S1.1")
+APP: list[dict[str, Any]] = [
+    {"id": "app.1", "host": "node1", "startedAt": "2026"},
+    {"id": "app.2", "host": "node2", "startedAt": "2026", "healthCheckResults": [{"alive": True}]},
+]
+CONTAINERS = [
+    ContainerRecord("node1", "mesos-S1.1", "aaa", task="app.1"),
+    ContainerRecord("node2", "mesos-S2.1", "bbb", task="app.2"),
+]
 
 
 def test_app_runs_if_every_task_has_its_container() -> None:
@@ -103,14 +108,15 @@ def test_app_runs_if_every_task_has_its_container() -> None:
         "1 of 2 run in containers, on 2 hosts; no container of app.2 on node2",
     )
     assert not in_containers(3, APP, CONTAINERS).holds
-    assert not in_containers(2, APP.assign(state="staging"), CONTAINERS).holds
+    assert not in_containers(2, [task | {"startedAt": None} for task in APP], CONTAINERS).holds
     assert not in_containers(2, APP[:0], CONTAINERS).evaluated
 
 
 def test_every_container_must_print_the_time() -> None:
-    logs = pd.DataFrame({"host": ["node1", "node2"], "id": ["aaa", "bbb"], "last lines": ["07:32:16\n07:32:26", "x"]})
-    assert print_time(1, logs[:1]).holds
+    first = {CONTAINERS[0]: "07:32:16\n07:32:26"}
+    logs = first | {CONTAINERS[1]: "x"}
+    assert print_time(1, first).holds
     assert print_time(2, logs).text == "no time in the log of bbb on node2"
-    assert print_time(2, logs[:1]).text == "1 of 2 containers run and print the time"
-    assert not print_time(2, logs[:1]).holds
-    assert not print_time(2, logs[:0]).evaluated
+    assert print_time(2, first).text == "1 of 2 containers run and print the time"
+    assert not print_time(2, first).holds
+    assert not print_time(2, {}).evaluated

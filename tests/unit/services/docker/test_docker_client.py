@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pandas as pd
 import pytest
 from docker_payloads import NO_DOCKER, recorded, with_a_task
 from given_facts import Printed, on_hosts, printing
@@ -76,7 +75,7 @@ def test_containers_have_the_task_of_their_environment(monkeypatch: pytest.Monke
     assert frame["task"].isna().tolist() == [True, False]
     assert frame["task"][1] == "centos-marathon.8d32e198-e86c-11f1-bb89-0242c633644b"
     assert frame["ports"][0] == "0.0.0.0:8600->5000/tcp"
-    assert client.containers_frame({}).empty
+    assert client.containers_frame([]).empty
 
 
 def test_a_container_that_cannot_be_inspected_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -93,6 +92,6 @@ def test_only_logs_of_the_given_containers_are_read(monkeypatch: pytest.MonkeyPa
         return LogLines((f"07:32:16 of {fact.id}",))
 
     on_models(monkeypatch, lambda name: ModelHost(given={ContainerLog: log}))
-    running = pd.DataFrame([("node1", "t.1", "aaa")], columns=["host", "task", "id"])
-    assert client.last_lines(Hosts.of(site()), running)["last lines"].tolist() == ["07:32:16 of aaa"]
+    running = client.ContainerRecord("node1", "mesos-1", "aaa")
+    assert client.last_lines(Hosts.of(site()), [running]) == {running: "07:32:16 of aaa"}
     assert asked == ["aaa"]

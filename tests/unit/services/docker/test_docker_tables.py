@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pandas as pd
 import pytest
 from docker_payloads import TASK, archive, images_site, recorded, with_a_task
 from given_facts import on_hosts, printing
@@ -145,7 +144,7 @@ def test_containers_are_compared_with_marathons_tasks(
     monkeypatch: pytest.MonkeyPatch, tasks: list[str] | None, states: list[str]
 ) -> None:
     on_hosts(monkeypatch, lambda host: with_a_task() if host == "node1" else Unknown("no"))
-    frame = None if tasks is None else pd.DataFrame({"task": tasks, "host": "node1", "state": "running"})
-    table = tables.containers_table(Hosts.of(mesos_site()).only("node1", "node2"), frame).frame
+    listed = None if tasks is None else [{"id": task, "host": "node1", "startedAt": "2026"} for task in tasks]
+    table = tables.containers_table(Hosts.of(mesos_site()).only("node1", "node2"), listed).frame
     assert list(table["state"]) == states
     assert list(table["id"][:2]) == ["a3cef6d428a5", "3591de1ab93a"]

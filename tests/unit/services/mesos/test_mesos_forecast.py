@@ -20,6 +20,7 @@ from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.diagnose import DESTROYED
 from runbook.services.mesos.flags import SLAVE, slave_flags
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecast_host, table
+from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.slave_tasks import live_tasks
 from runbook.site import Site
 
@@ -62,7 +63,8 @@ def slave_host(
 
 
 def forecast(parameters: Site, host: MesosHost, state: Any = None, leader: Any = LEADER) -> Forecast:
-    tasks = None if leader is None else {slave: tuple(map(str, live)) for slave, live in live_tasks(leader).items()}
+    listed = live_tasks(ClusterState.of(leader or {}))
+    tasks = None if leader is None else {slave: tuple(map(str, live)) for slave, live in listed.items()}
     return forecast_host(parameters, parameters.hosts[0], host.facts(), state, tasks)
 
 

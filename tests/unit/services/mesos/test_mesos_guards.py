@@ -32,6 +32,7 @@ from runbook.services.mesos.checks import MasterEnsemble, Registrations, catchin
 from runbook.services.mesos.diagnose import KNOWN
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.forecast import ENDED_TASKS, Forecast
+from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.reset import EndLeftoverTasks, latest_path
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.slave_tasks import live_tasks
@@ -248,10 +249,9 @@ def test_settings_are_compared_on_the_host(fleet: Fleet, tmp_path: Path) -> None
 # slaves
 
 LEADER = payload("nine-chapters/leader_state.json")
-((SLAVE_ID, MYSQL),) = [
-    (slave_id, task) for slave_id, tasks in live_tasks(LEADER).items() for task in tasks if task.id.startswith("mysql")
-]
-LIVE = live_tasks(LEADER)[SLAVE_ID]
+(MYSQL,) = (task for task in ClusterState.of(LEADER).live_tasks if task.id.startswith("mysql"))
+SLAVE_ID = MYSQL.slave_id
+LIVE = live_tasks(ClusterState.of(LEADER))[SLAVE_ID]
 RESTARTING = Forecast("node1", SLAVE_ID, known_from="the slave", tasks=tuple(map(str, LIVE)), live=LIVE)
 PORTS = (Incompatibility("port", "1", "2"),)
 DESTRUCTION = text("operations/slave-restart-destroys-docker-task.log")
@@ -262,7 +262,7 @@ def test_a_task_is_listed_with_its_data() -> None:
 
 
 def test_tasks_of_a_slave_that_the_leader_does_not_list_are_unknown() -> None:
-    assert live_tasks({"slaves": [{"id": "idle"}], "frameworks": []}) == {"idle": ()}
+    assert live_tasks(ClusterState.of({"slaves": [{"id": "idle"}]})) == {"idle": ()}
 
 
 class Rollout:
@@ -275,7 +275,11 @@ class Rollout:
         monkeypatch.setattr(guards, "in_place", lambda *_: CheckOutcome(True, ""))
         monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
         monkeypatch.setattr(slaves, "registration", lambda _, **options: CheckOutcome(True, "registered"))
-        monkeypatch.setattr(Registrations, "ask", lambda _: Registrations({}, self.leader, entries={"node1": {}}))
+        monkeypatch.setattr(
+            Registrations,
+            "ask",
+            lambda _: Registrations.of({"node1": self.leader["slaves"][0]["pid"].partition("@")[2]}, self.leader),
+        )
         on_models(monkeypatch, lambda _: MesosHost(log=self.log))
         self.applied: list[Step] = []
         monkeypatch.setattr(Hosts, "apply", lambda _, steps, name: self.applied.extend(steps))
@@ -471,7 +475,7 @@ def test_the_host_remembers_a_loss_until_a_restart_keeps_all_tasks(rollout: Roll
 
 def test_tasks_without_checkpointing_are_named_before_the_first_restart(rollout: Rollout) -> None:
     rollout.leader["frameworks"][0]["checkpoint"] = False
-    rollout.forecast = replace(RESTARTING, live=live_tasks(rollout.leader)[SLAVE_ID])
+    rollout.forecast = replace(RESTARTING, live=live_tasks(ClusterState.of(rollout.leader))[SLAVE_ID])
     service = rollout.begin()
     assert (service.gate, str(MYSQL) in service.consequence) == ("interrupt-tasks", True)
     evaluated(service, replace(RESTART, gate=service.gate))

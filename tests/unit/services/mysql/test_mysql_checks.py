@@ -6,14 +6,13 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
-import pandas as pd
 import pytest
 from docker_payloads import CONTAINERS
 from marathon_answers import task
 from mysql_site import CONTAINER, site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, LoginRefused, NotFound, NotReady, RunbookError
-from runbook.services.marathon.tables import tasks_table
+from runbook.services.marathon.tables import Task, with_host_names
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow, agreement, earlier_proof, outlived, placed
 from runbook.services.mysql.client import MySqlCatalog
@@ -26,9 +25,9 @@ HOST = DataHost(docker=True, image=True, directory="initialised", containers=(CO
 # where it runs
 
 
-def tasks(*answers: dict[str, object]) -> pd.DataFrame:
-    """As `tasks_of` returns them: with the names of hosts."""
-    return tasks_table(answers).assign(host=lambda frame: frame["host"].replace({"198.51.100.12": "node2"}))
+def tasks(*answers: dict[str, object]) -> list[Task]:
+    """As `placed_tasks` returns them: with the names of hosts."""
+    return with_host_names(answers, site())
 
 
 def test_newest_running_task_is_the_server() -> None:

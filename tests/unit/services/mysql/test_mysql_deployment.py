@@ -110,7 +110,7 @@ def test_server_does_not_start_empty_on_another_host_even_with_yes(cluster: Clus
 
 def test_app_is_tied_to_the_name_of_the_active_slave(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = [("127.0.0.1", 1, False), ("web.test", 2, True), ("DB.test", 1, True)]
-    slaves = [{"hostname": name, "pid": f"s@127.0.0.{n}:5051", "active": active} for name, n, active in listed]
+    slaves = [{"id": name, "hostname": name, "pid": f"s@127.0.0.{n}:5051", "active": up} for name, n, up in listed]
     monkeypatch.setattr(Masters, "state", lambda masters: {"slaves": slaves})
     assert slave_hostname(cluster.site()) == "DB.test"
 
