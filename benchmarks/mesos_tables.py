@@ -22,6 +22,7 @@ import pandas as pd
 from benchmarks import report
 from benchmarks.report import Sheet
 from runbook.services.common.http.client import Answer
+from runbook.services.mesos.model import ClusterState, decode_state
 from runbook.services.mesos.tables import frameworks_table, resources_table, slaves_table, tasks_table
 
 RECORDED = Path(__file__).parent.parent / "tests" / "payloads" / "mesos-0.28.0" / "one-node" / "master_state.json"
@@ -70,15 +71,15 @@ def main(slaves: int, tasks: int, save: bool) -> None:
     """Measure how long it takes to turn the state of a Mesos master into tables."""
     document = big_state(slaves, tasks)
     answer = Answer("/master/state", 200, {}, document)
-    state = answer.json()
-    framework_tasks = state["frameworks"][0]["tasks"]
+    parsed, state = answer.json(), decode_state(answer)
+    framework_tasks = parsed["frameworks"][0]["tasks"]
 
-    def all_tables(state: dict[str, Any]) -> None:
+    def all_tables(state: ClusterState) -> None:
         for table in (slaves_table, tasks_table, frameworks_table, resources_table):
             table(state)
 
     def normalized() -> None:
-        pd.json_normalize(state["slaves"])
+        pd.json_normalize(parsed["slaves"])
         pd.json_normalize(framework_tasks)
 
     measured = {
@@ -89,8 +90,8 @@ def main(slaves: int, tasks: int, save: bool) -> None:
         "frameworks_table": best(lambda: frameworks_table(state)),
         "resources_table": best(lambda: resources_table(state)),
         "all four tables": best(lambda: all_tables(state)),
-        "decoding by the client": best(answer.json),
-        "from bytes to all tables": best(lambda: all_tables(answer.json())),
+        "decoding by the client": best(lambda: decode_state(answer)),
+        "from bytes to all tables": best(lambda: all_tables(decode_state(answer))),
     }
     reference = measured["pandas.json_normalize, slaves and tasks, untyped"]
     title = f"{slaves} slaves, {tasks} tasks, {len(document) / 1e6:.1f} MB of JSON"

@@ -196,7 +196,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if self._approved or self.mode is Mode.VERIFY:
             return
         change = self._transition
-        hosts = self.hosts().only(*(set(change.table()["host"]) - change.lost))
+        hosts = self.hosts().only(*({host for host, _, _ in change.actions()} - change.lost))
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
             self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0, required=True)

@@ -153,7 +153,11 @@ class Transition:
         return stages
 
     def table(self) -> pd.DataFrame:
-        """Return what happens to each role of each host."""
+        """Return `actions` as a table."""
+        return pd.DataFrame(self.actions(), columns=["host", "role", "change"])
+
+    def actions(self) -> list[tuple[str, Role, str]]:
+        """Return the name of the host, the role, and what happens to it, for each role that is affected."""
         rows = []
         for role, (join, leave) in _ACTIONS.items():
             rows += [(host.name, role, f"joins: {join}") for host in self.joining(role)]
@@ -162,7 +166,7 @@ class Transition:
                 rows.append((host.name, role, f"leaves: {action}"))
             if reason := self._restart_reason(role):
                 rows += [(host.name, role, reason) for host in _without(self.site.having(role), self.joining(role))]
-        return pd.DataFrame(rows, columns=["host", "role", "change"])
+        return rows
 
     def _loss(self, host: HostParameters, role: Role) -> str:
         text = "not contacted; it must never run again"
@@ -194,7 +198,7 @@ class Transition:
                 yield f"the files differ in the section {name}", separately
         if any(self.changes(role) and not self._only_lost_leave(role) for role in REGISTRY_ROLES):
             yield "the host of the registry or of its web UI differs", "move it first, with the operation move_registry"
-        elif not any(map(self.changes, _ACTIONS)):
+        elif not self.actions():
             yield "both files give the same roles to the same hosts", "edit the hosts in the site's file first"
         for role in ("zookeeper", "mesos_master", "mesos_slave", "marathon"):
             if bool(self.previous.having(role)) != bool(self.site.having(role)):

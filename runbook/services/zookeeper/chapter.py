@@ -245,7 +245,7 @@ class ZooKeeper(Chapter):
 def _summary(marathon: CheckOutcome) -> dict[str, object]:
     """Summarize Marathon's state before a restart, for use by the check after the restart."""
     problem = "" if marathon.holds else marathon.text
-    return {"problem": problem, "ran": marathon.table is not None, "absent": not marathon.applies}
+    return {"problem": problem, "ran": marathon.applies and marathon.evaluated, "absent": not marathon.applies}
 
 
 def _unread(host: str, problem: str) -> Finding:
