@@ -17,7 +17,6 @@ from runbook.board import markup, rows
 from runbook.board.actions import KillTask, Restart, Scale
 from runbook.board.labels import Labels
 from runbook.board.output import ReadOutput, Stream
-from runbook.board.readers import slaves_frame
 from runbook.board.sources import Publish, Source
 from runbook.board.state import MesosState
 from runbook.board.table import DataTable, Row
@@ -26,8 +25,8 @@ from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK, mask_data
 from runbook.services.marathon.apps import field_values
+from runbook.services.marathon.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import fit_table
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 
@@ -155,7 +154,8 @@ class AppPage:
 
     def _read(self, marathon: Marathon, name: str, publish: Publish[tuple[Mapping[str, Any], Sequence[Row]]]) -> None:
         app, mesos = marathon.app(name), self._mesos()
-        publish((app, _fit_rows(app, mesos, self._names) if mesos else ()))
+        capacity = ClusterCapacity(mesos.cluster.slaves if mesos else ()).seen_by(marathon)
+        publish((app, _fit_rows(capacity.place(app), self._names)))
 
     def _on_app(self, source: Source[tuple[Mapping[str, Any], Sequence[Row]]]) -> None:
         reading = source.reading
@@ -248,10 +248,7 @@ def _definition(app: Mapping[str, Any]) -> str:
 _FITS = {True: "ok", False: "skipped", None: "unknown"}
 
 
-def _fit_rows(app: Mapping[str, Any], mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
+def _fit_rows(placement: AppPlacement, names: Mapping[str, str]) -> Sequence[Row]:
     """Return for each slave whether one more instance fits, and what is missing."""
-    table = fit_table(dict(app), slaves_frame(mesos.cluster), app["tasks"])
-    fits = [_FITS[fit] for fit in table["fits"].astype(object).where(table["fits"].notna(), None)]
-    reasons = table["lacks"].where(table["lacks"] != "", table["unknown"])
-    rows = zip(table["host"], fits, reasons, strict=True)
-    return [(host, names.get(host, host), state, reason) for host, state, reason in rows]
+    fits = ((fit.slave.hostname, fit) for fit in placement.slaves)
+    return [(host, names.get(host, host), _FITS[fit.fits], fit.reason) for host, fit in fits]

@@ -26,18 +26,17 @@ from runbook.facts import Unknown
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import session_of
+from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonTask
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
 from runbook.wording import duration, first, plural
 
 if TYPE_CHECKING:
-    import pandas as pd
-
     from runbook.remote.hosts import Hosts
     from runbook.services.registry import Registry
 
@@ -88,13 +87,6 @@ def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:
     return MesosState(cluster, leader.draining(), known)
 
 
-def slaves_frame(cluster: ClusterState) -> pd.DataFrame:
-    """Return the slaves in the format of `services.mesos.slaves_table`, to determine where an app fits."""
-    from runbook.services.mesos.tables import slaves_table
-
-    return slaves_table(cluster)
-
-
 # Marathon
 
 
@@ -113,9 +105,7 @@ def marathon_state(
 
 
 def _waiting(marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: MesosState | None) -> Iterator[WaitingApp]:
-    from runbook.services.marathon.fit import seen_by
-
-    slaves = seen_by(marathon, slaves_frame(mesos.cluster)) if mesos else None
+    slaves = ClusterCapacity(mesos.cluster.slaves).seen_by(marathon) if mesos else None
     for position, item in enumerate(queue):
         name, count, delay = item["app"]["id"], item["count"], item["delay"]["timeLeftSeconds"]
         reason = f"failed before: next attempt in {duration(delay)}" if delay else ""
@@ -124,22 +114,18 @@ def _waiting(marathon: Marathon, queue: Sequence[Mapping[str, Any]], mesos: Meso
         yield WaitingApp(name, count, reason)
 
 
-def reason_to_wait(app: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], slaves: pd.DataFrame) -> str:
+def reason_to_wait(app: Mapping[str, Any], tasks: Sequence[Mapping[str, Any]], slaves: ClusterCapacity) -> str:
     """Return why the next task of an app waits: which slaves have room, or what most of them lack."""
-    from runbook.services.marathon.fit import fit_table
-
-    table = fit_table(dict(app), slaves, tasks)
-    if table.empty:
+    placement = slaves.place(app, map(MarathonTask.of, tasks))
+    if not placement.slaves:
         return "no slave is registered"
-    if fitting := list(table["host"][table["fits"].fillna(False)]):
+    if fitting := placement.hosts(True):
         return f"waits for an offer: room on {first(fitting, 3)}"
-    if undecided := list(table["host"][table["fits"].isna()]):
+    if undecided := placement.hosts(None):
         return f"unknown whether there is room on {first(undecided, 3)}"
-    lacks = Counter(
-        reason.partition(":")[0] for text in table["lacks"] for reason in {*str(text).split("; ")} if reason
-    )
+    lacks = Counter(lack.subject for fit in placement.slaves for lack in fit.lacks)
     parts = (f"{reason} on {count}" for reason, count in lacks.most_common(3))
-    return f"none of {plural(len(table), 'slave')} has room: {', '.join(parts) or 'reason unknown'}"
+    return f"none of {plural(len(placement.slaves), 'slave')} has room: {', '.join(parts)}"
 
 
 def marathon_events(

@@ -16,6 +16,7 @@ from runbook.board.table import Column, Row, Share
 from runbook.secrets import mask
 from runbook.services.marathon import completeness
 from runbook.services.marathon.apps import app_of_task
+from runbook.services.marathon.model import AnyApp, MarathonApp
 from runbook.services.marathon.tables import task_place, task_state
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
@@ -141,22 +142,22 @@ def app_rows(marathon: MarathonState) -> Sequence[Row]:
     waiting = {item.app for item in marathon.queue}
     return [
         (
-            app["id"],
-            app["id"],
-            app_state(app, app["id"] in waiting),
-            app.get("instances", 0),
-            app.get("tasksRunning", 0),
-            app.get("tasksHealthy", 0) if app.get("healthChecks") else None,
-            f"{app.get('cpus', 0):g} CPU, {megabytes(app.get('mem', 0))}",
-            _failure(app.get("lastTaskFailure")),
+            app.id,
+            app.id,
+            app_state(app, app.id in waiting),
+            app.instances,
+            app.running,
+            app.healthy if app.health_checks else None,
+            f"{app.resources.cpus:g} CPU, {megabytes(app.resources.mem)}",
+            _failure(app.raw.get("lastTaskFailure")),
         )
-        for app in marathon.apps
+        for app in map(MarathonApp.of, marathon.apps)
     ]
 
 
-def app_state(app: Mapping[str, Any], waiting: bool = False) -> str:
+def app_state(app: AnyApp, waiting: bool = False) -> str:
     """Return the state of an app as `status` does. `waiting`: it is in the launch queue, which was read later."""
-    state = completeness.app_state({"instances": 0, **app})
+    state = completeness.app_state(app)
     return "waiting" if waiting and state == "running" else state
 
 

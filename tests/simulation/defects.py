@@ -20,6 +20,7 @@ from runbook.remote.presence import Presence
 from runbook.rollout.resuming.scope import Scope
 from runbook.services.common.daemon import fitting, znodes
 from runbook.services.marathon.deployments import AppStep
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
@@ -57,9 +58,9 @@ def _range_by_numbers(patch: pytest.MonkeyPatch) -> None:
 
 
 def _stale_sizes(patch: pytest.MonkeyPatch) -> None:
-    def surplus(sizes: OriginalSizes, app: dict[str, object], tasks_here: int) -> Surplus | None:
-        before, now = sizes.sizes[app["id"]], app["instances"]
-        return Surplus(app["id"], before, now) if now > before else None
+    def surplus(sizes: OriginalSizes, app: MarathonApp, tasks_here: int) -> Surplus | None:
+        before, now = sizes.sizes[app.id], app.instances
+        return Surplus(app.id, before, now) if now > before else None
 
     requests = DrainPlan.requests
     patch.setattr(OriginalSizes, "surplus", surplus)

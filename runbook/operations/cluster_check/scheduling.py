@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -13,15 +13,16 @@ from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.services.common.versions import version_numbers
+from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import MasterView
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.model import ClusterState, MesosAmounts, SlaveRecord
 from runbook.services.mesos.resources import readable
 from runbook.site import Site
-from runbook.site.ports import PortRanges
 from runbook.views.headroom import Gauge
 from runbook.wording import duration, first, plural
 
@@ -83,84 +84,47 @@ def judge(numbers: SchedulerNumbers, limits: Thresholds, time: float) -> Iterato
 
 
 def _slaves(slaves: Registrations, limits: Thresholds, time: float) -> Iterator[Finding | Gauge]:
-    if slaves.state is None:
+    if slaves.cluster is None:
         assert slaves.problem is not None
         yield Finding(
             "", "no master leads", slaves.problem.message, slaves.problem.hint or "run the checks of chapter 2"
         )
         return
     for host in slaves.addresses:
-        entry = slaves.entries.get(host)
-        if entry is None or not entry["active"]:
+        entry = slaves.slaves.get(host)
+        if entry is None or not entry.active:
             evidence = "it does not answer the leader" if entry else "it is not registered with the leader"
             yield Finding(host, "the slave is missing", evidence, "run section 3.2, which finds the cause in its log")
-    yield from capacity(slaves.state, limits)
-    yield from failures(slaves.state, limits, time)
+    yield from capacity(slaves.cluster, limits)
+    yield from failures(slaves.cluster, limits, time)
 
 
 # capacity
 
 
-def capacity(state: State, limits: Thresholds) -> Iterator[Finding | Gauge]:
-    """Yield whether all tasks fit if the largest slave is lost, for each role and resource, and for each port range.
-
-    A framework can use the resources reserved for its role, plus the unreserved resources that no other role needs.
-    The sums are compared: a large task may still find no single slave with enough room.
-    """
-    slaves = {slave["id"]: slave for slave in state["slaves"] if slave["active"]}
-    if not slaves:
+def capacity(state: ClusterState | State, limits: Thresholds) -> Iterator[Finding | Gauge]:
+    """Yield whether all tasks fit if the largest slave is lost, for each role and resource, and for each port range."""
+    cluster = ClusterState.of(state)
+    account = ClusterCapacity(slave for slave in cluster.slaves if slave.active)
+    if not account.slaves:
         return
-    names = {slave["id"]: slave.get("hostname", slave["id"]) for slave in slaves.values()}
-    demand = _demand(state)
+    demand: dict[str, MesosAmounts] = defaultdict(MesosAmounts)
+    for framework in cluster.frameworks:
+        demand[framework.role] += framework.used_resources
     for resource, unit in UNITS.items():
-        supply = {key: _supply(slave, resource) for key, slave in slaves.items()}
-        used = {role: amounts[resource] for role, amounts in demand.items()}
-        for role in sorted({"*", *used, *(role for own in supply.values() for role in own)}):
-            rests = {
-                lost: _available(role, used, [own for key, own in supply.items() if key != lost]) for lost in supply
-            }
-            worst = min(rests, key=lambda lost: rests[lost])
+        used = {role: amounts.amount(resource) for role, amounts in demand.items()}
+        for role in sorted(used):
+            rest, lost = account.after_worst_loss(resource, role, used)
             what = unit if role == "*" else f"{unit} for role {role}"
-            yield from _fits(what, used.get(role, 0.0), rests[worst], names[worst], limits)
-    yield from _ports(slaves, names, limits)
+            yield from _fits(what, used[role], rest, lost.hostname, limits)
+    yield from _ports(account.slaves, limits)
 
 
-def _demand(state: State) -> dict[str, Counter[str]]:
-    """Return the resources that the frameworks of each role use."""
-    demand: dict[str, Counter[str]] = defaultdict(Counter)
-    for framework in state["frameworks"]:
-        for resource in UNITS:
-            amount = framework.get("used_resources", {}).get(resource, 0.0)
-            demand[framework.get("role", "*")][resource] += amount
-    return demand
-
-
-def _supply(slave: Mapping[str, Any], resource: str) -> dict[str, float]:
-    """Return how much of a resource a slave reserves for each role; `*` is the unreserved amount."""
-    reserved = {role: own.get(resource, 0.0) for role, own in slave.get("reserved_resources", {}).items()}
-    return {"*": slave["resources"].get(resource, 0.0) - sum(reserved.values()), **reserved}
-
-
-def _available(role: str, used: Mapping[str, float], supply: Sequence[Mapping[str, float]]) -> float:
-    """Return how much of a resource the frameworks of a role can use on slaves with this `supply`."""
-
-    def reserved(role: str) -> float:
-        return sum(own.get(role, 0.0) for own in supply)
-
-    others = sum(max(0.0, amount - reserved(other)) for other, amount in used.items() if other not in (role, "*"))
-    return reserved("*") - others + (reserved(role) if role != "*" else 0.0)
-
-
-def _ports(
-    slaves: Mapping[str, Mapping[str, Any]], names: Mapping[str, str], limits: Thresholds
-) -> Iterator[Finding | Gauge]:
-    offered = {key: PortRanges.of_mesos(slave["resources"].get("ports")) for key, slave in slaves.items()}
-    taken = {key: PortRanges.of_mesos(slave["used_resources"].get("ports")) for key, slave in slaves.items()}
-    for begin, end in sorted({span for ranges in offered.values() for span in ranges.spans}):
-        counts = {key: end - begin + 1 for key, ranges in offered.items() if (begin, end) in ranges.spans}
-        used = sum(begin <= port <= end for key in counts for port in taken[key])
-        lost = max(counts, key=lambda key: counts[key])
-        yield from _fits(f"ports {begin}-{end}", used, sum(counts.values()) - counts[lost], names[lost], limits)
+def _ports(slaves: Collection[SlaveRecord], limits: Thresholds) -> Iterator[Finding | Gauge]:
+    for begin, end in sorted({span for slave in slaves for span in slave.resources.ports.spans}):
+        lost, *rest = (slave for slave in slaves if (begin, end) in slave.resources.ports.spans)
+        used = sum(begin <= port <= end for slave in (lost, *rest) for port in slave.used_resources.ports)
+        yield from _fits(f"ports {begin}-{end}", used, len(rest) * (end - begin + 1), lost.hostname, limits)
 
 
 def _fits(what: str, used: float, rest: float, lost: str, limits: Thresholds) -> Iterator[Finding | Gauge]:
@@ -179,16 +143,15 @@ def _fits(what: str, used: float, rest: float, lost: str, limits: Thresholds) ->
 # tasks and deployments
 
 
-def failures(state: State, limits: Thresholds, time: float) -> Iterator[Finding]:
+def failures(state: ClusterState | State, limits: Thresholds, time: float) -> Iterator[Finding]:
     """Yield the apps whose tasks fail repeatedly. A master remembers the last 1000 ended tasks of a framework."""
     counts: Counter[str] = Counter()
     last: dict[str, str] = {}
-    for framework in state["frameworks"]:
-        for task in framework.get("completed_tasks", ()):
-            ended = max((status["timestamp"] for status in task.get("statuses", ())), default=0.0)
-            if task["state"] in FAILED and time - ended <= limits.task_hours * 3600:
-                counts[task["name"]] += 1
-                last[task["name"]] = task["state"]
+    for framework in ClusterState.of(state).frameworks:
+        for task in framework.completed_tasks:
+            if task.state in FAILED and time - (task.ended or 0.0) <= limits.task_hours * 3600:
+                counts[task.name] += 1
+                last[task.name] = task.state
     for name, count in counts.most_common():
         if count >= limits.task_failures:
             evidence = (

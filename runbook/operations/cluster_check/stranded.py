@@ -13,7 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
 from runbook.findings import Finding
-from runbook.services.marathon.tables import Task, is_instance
+from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.tables import Task
 from runbook.services.mesos.diagnose import duration
 from runbook.services.mesos.model import ClusterState
 from runbook.wording import first, plural
@@ -30,9 +31,9 @@ def stranded_tasks(
     """
     connected = {slave.id: slave.is_connected for slave in state.slaves}
     apps: dict[tuple[str, bool], list[str]] = {}
-    for task in filter(is_instance, tasks):
-        if (slave := task.get("slaveId")) and not connected.get(slave):
-            apps.setdefault((names.get(task["host"], task["host"]), slave in connected), []).append(task["appId"])
+    for task in map(MarathonTask.of, tasks):
+        if task.is_instance and task.slave_id and not connected.get(task.slave_id):
+            apps.setdefault((names.get(task.host, task.host), task.slave_id in connected), []).append(task.app)
     for (host, listed), own in sorted(apps.items()):
         subject = f"Marathon lists {plural(len(own), 'task')} ({first(sorted(set(own)), 3)}) on a slave that"
         if listed:

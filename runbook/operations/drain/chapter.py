@@ -25,16 +25,14 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DEADLINE
-from runbook.services.marathon.fit import fit_table, seen_by
-from runbook.services.marathon.tables import task_state
+from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.forecast import forecasts
 from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is_idle
-from runbook.services.mesos.tables import slaves_table
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
 from runbook.views.tables import Table
@@ -130,7 +128,7 @@ class SlaveOperation(Operation):
                 plan.slave_id,
                 staying=frozenset(move.task for move in plan.interrupted),
                 named=frozenset(move.task for move in plan.moving),
-                surplus=plan.apps[app]["instances"] - plan.size_of(app),
+                surplus=plan.apps[app].instances - plan.size_of(app),
                 remember=partial(sizes.update, app),
                 deadline=self._deadline,
             )
@@ -187,9 +185,9 @@ class SlaveOperation(Operation):
         sizes.remove()
 
     @staticmethod
-    def _note_outdated(sizes: OriginalSizes, apps: Mapping[str, App], surpluses: Collection[str]) -> None:
+    def _note_outdated(sizes: OriginalSizes, apps: Mapping[str, MarathonApp], surpluses: Collection[str]) -> None:
         for name, size in sizes.sizes.items():
-            if name in apps and name not in surpluses and (now := apps[name]["instances"]) > size:
+            if name in apps and name not in surpluses and (now := apps[name].instances) > size:
                 text = f"{name} keeps its {now} instances: it had {size} before an earlier drain, but was changed since"
                 emit(event="note", text=text)
 
@@ -204,7 +202,7 @@ class SlaveOperation(Operation):
 def _surpluses(sizes: OriginalSizes, forecast: DrainForecast, host: HostParameters) -> dict[str, Surplus]:
     """Return what a drain of the host has added to apps, by their ids."""
     apps = [forecast.apps[name] for name in sorted(sizes.sizes) if name in forecast.apps]
-    surpluses = (sizes.surplus(app, forecast.count(app["id"], host.name)) for app in apps)
+    surpluses = (sizes.surplus(app, forecast.count(app.id, host.name)) for app in apps)
     return {surplus.app: surplus for surplus in surpluses if surplus}
 
 
@@ -215,17 +213,22 @@ def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
     """
     registrations = Registrations.ask(site)
     outcome = registrations.registered([host.name])
-    if registrations.state is None or not outcome.holds or not site.having("marathon"):
+    if registrations.cluster is None or not outcome.holds or not site.having("marathon"):
         return outcome
-    slaves, slave_id = slaves_table(registrations.state), registrations.entries[host.name]["id"]
+    slave_id = registrations.slaves[host.name].id
     with Marathon.of(site) as marathon:
-        queue, tasks, slaves = marathon.queue(), marathon.tasks(), seen_by(marathon, slaves)
-        checked = {app["id"] for app in marathon.apps() if app.get("healthChecks")}
-    states = [(task["appId"], task_state(task)) for task in tasks if task.get("slaveId") == slave_id]
-    waiting = [app for app, state in states if state == "staging" or (state == "running" and app in checked)]
-    for app in (item["app"] for item in queue if item["count"] and not item["delay"]["timeLeftSeconds"]):
-        fits = fit_table(app, slaves, [task for task in tasks if task["appId"] == app["id"]])["fits"]
-        waiting += [app["id"]] if fits[slaves["id"] == slave_id].any() else []
+        queue, tasks = marathon.queue(), list(map(MarathonTask.of, marathon.tasks()))
+        capacity = ClusterCapacity(registrations.cluster.slaves).seen_by(marathon)
+        checked = {app.id for app in map(MarathonApp.of, marathon.apps()) if app.health_checks}
+    here = [task for task in tasks if task.slave_id == slave_id]
+    waiting = [
+        task.app for task in here if task.state == "staging" or (task.state == "running" and task.app in checked)
+    ]
+    for app in (
+        MarathonApp.of(item["app"]) for item in queue if item["count"] and not item["delay"]["timeLeftSeconds"]
+    ):
+        placement = capacity.place(app, [task for task in tasks if task.app == app.id])
+        waiting += [app.id for fit in placement.slaves if fit.slave.id == slave_id and fit.fits]
     if waiting:
         hint = "read the logs of Marathon's leader and of the slave"
         return CheckOutcome(False, f"{', '.join(sorted(set(waiting)))}: not started yet", hint=hint)

@@ -1,29 +1,25 @@
 """Predict what becomes of the tasks of a slave that is drained.
 
-The prediction places one task after the other where it fits (`fit_table`). Marathon uses the first offer that fits, so
-it may choose a different slave than predicted.
+It places one task after the other in the `ClusterCapacity`. Marathon may choose a different slave than predicted.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
-from itertools import islice
 
 import pandas as pd
 
-from runbook.services.common.host_data import Storage, data_volumes, host_data
+from runbook.services.common.host_data import Storage
 from runbook.services.marathon.apps import App
+from runbook.services.marathon.capacity import ClusterCapacity, Shortage, SlaveFit
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.fit import fit_table, free_after, host_ports, seen_by
-from runbook.services.marathon.tables import Task, is_instance
+from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import Registrations
-from runbook.services.mesos.client import State
-from runbook.services.mesos.maintenance import is_connected
-from runbook.services.mesos.tables import slaves_table, tasks_table
+from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
-from runbook.site.ports import PortRanges
 
 
 class Effect(StrEnum):
@@ -100,18 +96,20 @@ class DrainForecast:
         self, registrations: Registrations, apps: Iterable[App], tasks: Iterable[Task], marathon: Marathon | None = None
     ) -> None:
         assert registrations.state is not None
+        cluster = ClusterState.of(registrations.state)
         self._ids = {host: entry["id"] for host, entry in registrations.entries.items()}
-        self._names = {slave: host for host, slave in self._ids.items()}
-        slaves = slaves_table(registrations.state).sort_values("host").set_index("id", drop=False)
-        self._slaves = slaves if marathon is None else seen_by(marathon, slaves)
-        self.apps = {app["id"]: app for app in apps}
+        self._names = {slave.id: slave.hostname for slave in cluster.slaves}
+        self._names |= {slave: host for host, slave in self._ids.items()}
+        capacity = ClusterCapacity(sorted(cluster.slaves, key=lambda slave: slave.hostname))
+        self._capacity = capacity if marathon is None else capacity.seen_by(marathon)
+        self.apps = {app.id: app for app in map(MarathonApp.of, apps)}
         """The apps of Marathon, by id."""
-        known = (task for task in tasks if is_instance(task) and task["appId"] in self.apps)
-        self._tasks = {task["id"]: task for task in sorted(known, key=lambda task: task["id"])}
-        in_mesos = tasks_table(registrations.state)
-        self._foreign = in_mesos[in_mesos["live"] & ~in_mesos["id"].isin(list(self._tasks))].sort_values("id")
-        self._definitions = _definitions(registrations.state)
-        self._silent = {entry["id"] for entry in registrations.entries.values() if not is_connected(entry)}
+        known = (task for task in map(MarathonTask.of, tasks) if task.is_instance and task.app in self.apps)
+        self._tasks = {task.id: task for task in sorted(known, key=lambda task: task.id)}
+        foreign = (task for task in cluster.live_tasks if task.id not in self._tasks)
+        self._foreign = sorted(foreign, key=lambda task: task.id)
+        self._frameworks = {framework.id: framework.name for framework in cluster.frameworks}
+        self._silent = {slave.id for slave in cluster.slaves if not slave.is_connected}
         self._drained: set[str] = set()
 
     @classmethod
@@ -131,7 +129,7 @@ class DrainForecast:
 
     def count(self, app: str, host: str) -> int:
         """Return the number of an app's tasks on a host's slave."""
-        return sum(task["appId"] == app and task["slaveId"] == self._ids.get(host) for task in self._tasks.values())
+        return sum(task.app == app and task.slave_id == self._ids.get(host) for task in self._tasks.values())
 
     def lose(self, host: str) -> list[TaskMove]:
         """Return the prediction for a slave that fails, like `drain`: no task gets a replacement before it ends."""
@@ -148,81 +146,63 @@ class DrainForecast:
             return []
         self._drained.add(self._ids[host])
         moves = []
-        for name in sorted({task["appId"] for task in self._tasks.values() if task["slaveId"] == self._ids[host]}):
+        for name in sorted({task.app for task in self._tasks.values() if task.slave_id == self._ids[host]}):
             app = self.apps[name]
-            moves += self._drain_app(host, app, (instances or {}).get(name, app["instances"]))
-        for task in self._foreign[self._foreign["slave_id"] == self._ids[host]].fillna("").to_dict("records"):
-            reason = "it belongs to no app of Marathon: its framework decides whether to start it again"
-            data = host_data(self._definitions.get(task["id"], {}))
-            moves.append(TaskMove(host, task["framework"], task["id"], Effect.STOPS, "", reason, data, bool(data)))
+            moves += self._drain_app(host, app, (instances or {}).get(name, app.instances))
+        reason = "it belongs to no app of Marathon: its framework decides whether to start it again"
+        for task in (task for task in self._foreign if task.slave_id == self._ids[host]):
+            framework = self._frameworks.get(task.framework_id, "")
+            moves.append(TaskMove(host, framework, task.id, Effect.STOPS, "", reason, task.data, bool(task.data)))
         return moves
 
-    def _drain_app(self, host: str, app: App, instances: int) -> list[TaskMove]:
-        tasks = [task for task in self._tasks.values() if task["appId"] == app["id"]]
-        here = [task for task in tasks if task["slaveId"] == self._ids[host]]
-        data, leaves_data = host_data(app), self._leaves_data(app, host)
+    def _drain_app(self, host: str, app: MarathonApp, instances: int) -> list[TaskMove]:
+        tasks = [task for task in self._tasks.values() if task.app == app.id]
+        here = [task for task in tasks if task.slave_id == self._ids[host]]
+        data, leaves_data = app.data, self._leaves_data(app, host)
         is_silent = self._ids[host] in self._silent
         surplus = 0 if data or is_silent else max(0, len(tasks) - instances)
-        moves = [TaskMove(host, app["id"], task["id"], Effect.MOVES, "replaced already") for task in here[:surplus]]
+        moves = [TaskMove(host, app.id, task.id, Effect.MOVES, "replaced already") for task in here[:surplus]]
         obstacle = "it is lost with its slave" if is_silent else next(_obstacles(app), "")
         for task in here[surplus:]:
             effect, reason = Effect.MOVES, ""
-            slave, lacks = self._room(app, tasks)
-            if slave is None or obstacle:
+            fit, lacks = self._room(app, tasks)
+            if fit is None or obstacle:
                 effect, reason = Effect.RESTARTS, obstacle or lacks
-                slave, lacks = self._room(app, [other for other in tasks if other not in here])
-            del self._tasks[task["id"]]
-            if slave is None:
-                moves.append(TaskMove(host, app["id"], task["id"], Effect.STOPS, "", lacks, data, leaves_data))
+                fit, lacks = self._room(app, [other for other in tasks if other not in here])
+            del self._tasks[task.id]
+            if fit is None:
+                moves.append(TaskMove(host, app.id, task.id, Effect.STOPS, "", lacks, data, leaves_data))
                 continue
-            self._occupy(slave, app)
-            successor = {**task, "id": f"successor of {task['id']}", "slaveId": slave}
-            self._tasks[successor["id"]] = successor
+            successor = replace(self._capacity.take(app, fit), id=f"successor of {task.id}")
+            self._tasks[successor.id] = successor
             tasks.append(successor)
-            moves.append(TaskMove(host, app["id"], task["id"], effect, self._name(slave), reason, data, leaves_data))
+            moves.append(TaskMove(host, app.id, task.id, effect, self._names[fit.slave.id], reason, data, leaves_data))
         for task in here[:surplus]:
-            del self._tasks[task["id"]]
+            del self._tasks[task.id]
         return moves
 
-    def _leaves_data(self, app: App, host: str) -> bool:
+    def _leaves_data(self, app: MarathonApp, host: str) -> bool:
         """Whether an app has data on its host, and nothing but a lack of room keeps it from starting on another."""
-        storages = {volume.storage for volume in data_volumes(app)} - {Storage.EXTERNAL}
-        if not storages or Storage.PERSISTENT in storages:
+        if app.is_resident or all(volume.storage is Storage.EXTERNAL for volume in app.volumes):
             return False
-        constrained: App = {"cpus": 0, "mem": 0, "ports": [], "constraints": app.get("constraints")}
-        others = self._slaves.drop(self._ids[host]).assign(active=True)
-        return bool(fit_table(constrained, others)["fits"].fillna(True).any())
+        others = self._capacity.place(app, (), without=[self._ids[host]]).slaves
+        constraints = {Shortage.CONSTRAINT, Shortage.MISREAD}
+        return any(constraints.isdisjoint(lack.kind for lack in fit.lacks) for fit in others)
 
-    def _room(self, app: App, tasks: Sequence[Task]) -> tuple[str | None, str]:
-        """Return the id of a slave with room for one more task beside `tasks`; or None, and what the slaves lack."""
-        if any(volume.storage is Storage.PERSISTENT for volume in data_volumes(app)):
+    def _room(self, app: MarathonApp, tasks: Sequence[MarathonTask]) -> tuple[SlaveFit | None, str]:
+        """Return a slave that surely has room for one more task beside `tasks`; or None, and what the slaves lack."""
+        if app.is_resident:
             return None, "its persistent volume is on this slave"
-        table = fit_table(app, self._slaves, tasks).set_index(self._slaves.index).drop(list(self._drained))
-        if fitting := list(table.index[table["fits"].fillna(False)]):
-            return min(fitting, key=[task["slaveId"] for task in tasks].count), ""
-        lacks = [f"{self._name(str(slave))}: {row['lacks'] or row['unknown']}" for slave, row in table[:3].iterrows()]
+        placement = self._capacity.place(app, tasks, without=self._drained)
+        if placement.best and placement.best.fits:
+            return placement.best, ""
+        lacks = [f"{self._names[fit.slave.id]}: {fit.reason}" for fit in placement.slaves[:3]]
         return None, "; ".join(lacks) or "there is no other slave"
 
-    def _occupy(self, slave: str, app: App) -> None:
-        for column, amount in free_after(self._slaves.loc[slave].to_dict(), app, 1).items():
-            self._slaves.at[slave, column] = amount
-        ports = host_ports(app)
-        free = PortRanges.of_mesos(str(self._slaves.at[slave, "ports_free"])) - PortRanges.of(filter(None, ports))
-        self._slaves.at[slave, "ports_free"] = str(free - PortRanges.of(islice(free, ports.count(0))))
 
-    def _name(self, slave: str) -> str:
-        return self._names.get(slave) or str(self._slaves.at[slave, "host"])
-
-
-def _definitions(state: State) -> dict[str, Task]:
-    """Return the tasks in the state of the leader, by id."""
-    lists = [state.get("orphan_tasks", ()), *(framework.get("tasks", ()) for framework in state["frameworks"])]
-    return {task["id"]: task for tasks in lists for task in tasks}
-
-
-def _obstacles(app: App) -> Iterator[str]:
+def _obstacles(app: MarathonApp) -> Iterator[str]:
     """Yield the reasons why an app must not run an additional task, even if there is room."""
-    if data := host_data(app):
-        yield f"it writes to {', '.join(data)}, so it gets no additional task"
-    if (app.get("upgradeStrategy") or {}).get("maximumOverCapacity") == 0:
+    if app.data:
+        yield f"it writes to {', '.join(app.data)}, so it gets no additional task"
+    if app.upgrade.over_capacity == 0:
         yield "its upgradeStrategy allows no additional task (maximumOverCapacity is 0)"

@@ -11,8 +11,8 @@ from runbook.operations.drain.placement import Effect, TaskMove, consequences_ta
 from runbook.operations.drain.surplus import Surplus
 from runbook.remote.gates.request import GateRequest
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
-from runbook.services.marathon.apps import App
 from runbook.services.marathon.deployments import CHANGE
+from runbook.services.marathon.model import MarathonApp
 from runbook.wording import plural
 
 DRAIN = "drain-slave"
@@ -32,7 +32,7 @@ class DrainPlan:
     host: str
     slave_id: str | None = None
     moves: Sequence[TaskMove] = ()
-    apps: Mapping[str, App] = field(default_factory=dict)
+    apps: Mapping[str, MarathonApp] = field(default_factory=dict)
     surpluses: Mapping[str, Surplus] = field(default_factory=dict)
     is_down: bool = False
 
@@ -48,7 +48,7 @@ class DrainPlan:
 
     def size_of(self, app: str) -> int:
         """Return the number of instances that an app has after the drain."""
-        return self.surpluses[app].before if app in self.surpluses else int(self.apps[app]["instances"])
+        return self.surpluses[app].before if app in self.surpluses else self.apps[app].instances
 
     def requests(self) -> Iterator[GateRequest]:
         """Yield the gates of the drain."""

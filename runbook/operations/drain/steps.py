@@ -16,11 +16,9 @@ from runbook.operations.drain.surplus import Scaling
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change
-from runbook.services.common.host_data import host_data
-from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import NamedAppStep, ScaledApp
-from runbook.services.marathon.tables import is_instance
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.forecast import Forecast
 from runbook.services.mesos.reset import describe_loss
@@ -34,12 +32,12 @@ ROUNDS = 8
 AGAIN = "run this again, which plans with the current state; or undo the drain with the operation return_slaves"
 
 
-def _task_ids(app: App) -> set[str]:
-    return {task["id"] for task in app["tasks"] if is_instance(task)}
+def _task_ids(app: MarathonApp) -> set[str]:
+    return {task.id for task in app.instance_tasks}
 
 
 @dataclass(frozen=True)
-class MovedTasks(NamedAppStep[App]):
+class MovedTasks(NamedAppStep[MarathonApp]):
     """An app with `instances` tasks, of which only those in `staying` (task ids) run on the slave `slave_id`.
 
     The step refuses an app that keeps data outside its sandbox, or whose size is not `instances` plus `surplus`, the
@@ -60,10 +58,10 @@ class MovedTasks(NamedAppStep[App]):
     def label(self) -> str:
         return f"tasks of {self.app} on {self.host}"
 
-    def read(self, client: Marathon) -> App:
-        return client.app(self.app)
+    def read(self, client: Marathon) -> MarathonApp:
+        return MarathonApp.of(client.app(self.app))
 
-    def plan(self, state: App) -> Change | None:
+    def plan(self, state: MarathonApp) -> Change | None:
         if not (tasks := self._leaving(state)):
             return None
         summary = f"scale up, wait for health, then kill {plural(len(tasks), 'task')} and scale to {self.instances}"
@@ -81,22 +79,22 @@ class MovedTasks(NamedAppStep[App]):
         found = self._leaving(app)
         for _ in range(ROUNDS):
             if not (leaving := self._leaving(app)):
-                return AppChange.unchanged(app)
+                return AppChange.unchanged(app.raw)
             needed = self.instances + len(leaving)
-            if app["instances"] >= needed:
+            if app.instances >= needed:
                 kill = partial(self._kill, client, app, found)
-                return self._resize(client, app, app["instances"] - len(leaving), kill)[0]
+                return self._resize(client, app, app.instances - len(leaving), kill)[0]
             scaled, scaling = self._resize(client, app, needed, partial(client.scale, self.app, needed))
             self.verify(client, None, scaled)
             app = self.read(client)
-            if not scaling.explains(app) or host_data(app):
+            if not scaling.explains(app) or app.data:
                 raise StepFailed(f"someone else changed {self.app} during the drain; no task was killed", AGAIN)
         raise StepFailed(
             f"Marathon placed new tasks of {self.app} on {self.host} in {ROUNDS} rounds; no task was killed",
             "make room on the other slaves and drain again, or undo it with the operation return_slaves",
         )
 
-    def _kill(self, client: Marathon, app: App, found: Sequence[str]) -> AppChange:
+    def _kill(self, client: Marathon, app: MarathonApp, found: Sequence[str]) -> AppChange:
         """Kill the leaving tasks of `app`, unless a task has ended since `found` or `app` were read.
 
         Its successor is not ready yet, or no plan named it.
@@ -110,7 +108,7 @@ class MovedTasks(NamedAppStep[App]):
         return client.kill_and_scale(self.app, leaving)
 
     def _resize(
-        self, client: Marathon, app: App, size: int, send: Callable[[], AppChange]
+        self, client: Marathon, app: MarathonApp, size: int, send: Callable[[], AppChange]
     ) -> tuple[AppChange, Scaling]:
         """Send a request that gives the app this size. Return its result, and what the drain has made of the app."""
         self.remember(scaling := Scaling.of(app, requested=size))
@@ -119,24 +117,24 @@ class MovedTasks(NamedAppStep[App]):
             raise StepFailed(f"someone else changed {self.app} during the drain; no task was killed", AGAIN)
         begin_change(self.service, self.label)
         change = send()
-        if (app := self.read(client))["instances"] == size:
+        if (app := self.read(client)).instances == size:
             self.remember(scaling := Scaling.of(app))
         return change, scaling
 
-    def _is_as_planned(self, app: App) -> CheckOutcome:
+    def _is_as_planned(self, app: MarathonApp) -> CheckOutcome:
         leaving, size = self._leaving(app), self.instances + self.surplus
-        if data := host_data(app):
-            problem = f"it writes to {', '.join(data)}, so it must not get an additional task"
-        elif app["instances"] != size:
-            problem = f"it has {plural(app['instances'], 'instance')}, the plan expected {size}"
+        if app.data:
+            problem = f"it writes to {', '.join(app.data)}, so it must not get an additional task"
+        elif app.instances != size:
+            problem = f"it has {plural(app.instances, 'instance')}, the plan expected {size}"
         elif unnamed := [task for task in leaving if self.named is not None and task not in self.named]:
             problem = f"{first(unnamed, 3)} started on {self.host} after the plan was made"
         else:
             return CheckOutcome(True, f"{plural(size, 'instance')}, {len(leaving)} to move, no data on a host")
         return CheckOutcome(False, problem, hint=AGAIN, final=True)
 
-    def _leaving(self, app: App) -> list[str]:
-        tasks = {task["id"] for task in app["tasks"] if is_instance(task) and task["slaveId"] == self.slave_id}
+    def _leaving(self, app: MarathonApp) -> list[str]:
+        tasks = {task.id for task in app.instance_tasks if task.slave_id == self.slave_id}
         return sorted(tasks - self.staying)
 
 

@@ -16,8 +16,7 @@ from pydantic import NonNegativeInt, TypeAdapter
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.host_data import host_data
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.model import MarathonApp
 from runbook.steps import Absent, File
 
 SIZES = state_path("draining.json")
@@ -33,13 +32,13 @@ class Scaling:
     requested: int | None = None
 
     @classmethod
-    def of(cls, app: App, requested: int | None = None) -> Scaling:
+    def of(cls, app: MarathonApp, requested: int | None = None) -> Scaling:
         """Return the current size and version of an app."""
-        return cls(app["instances"], app["version"], requested)
+        return cls(app.instances, app.version, requested)
 
-    def explains(self, app: App) -> bool:
+    def explains(self, app: MarathonApp) -> bool:
         """Whether the app is still as it was seen, or has the size that was requested."""
-        return Scaling.of(app, self.requested) == self or app["instances"] == self.requested
+        return Scaling.of(app, self.requested) == self or app.instances == self.requested
 
 
 @dataclass(frozen=True)
@@ -71,16 +70,16 @@ class OriginalSizes:
             hint = "check the number of instances of each app, then remove the file"
             raise StepFailed(f"{host}: {SIZES} is damaged: {error}", hint) from error
 
-    def surplus(self, app: App, tasks_here: int) -> Surplus | None:
+    def surplus(self, app: MarathonApp, tasks_here: int) -> Surplus | None:
         """Return what a drain has added to an app, which has `tasks_here` tasks on the host; None if it added nothing.
 
         Without an entry in `raised`, a surplus counts only if a drain could have added it: one instance for each task
         on the host. An app that keeps data has no surplus, because Marathon would choose which of its tasks ends.
         """
-        now: int = app["instances"]
-        before, scaling = self.sizes.get(app["id"], now), self.raised.get(app["id"])
+        now = app.instances
+        before, scaling = self.sizes.get(app.id, now), self.raised.get(app.id)
         is_ours = scaling.explains(app) if scaling else now - before <= tasks_here
-        return Surplus(app["id"], before, now) if now > before and is_ours and not host_data(app) else None
+        return Surplus(app.id, before, now) if now > before and is_ours and not app.data else None
 
     def begin(self, apps: Mapping[str, tuple[int, Scaling]]) -> None:
         """Replace the content by the original size and the current state of these apps."""

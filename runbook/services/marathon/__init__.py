@@ -4,6 +4,8 @@
 - `steps`: the configuration of a host that runs an instance.
 - `stalls`: standbys that can no longer become the leader.
 - `checks`: claims about the instances, their framework, their data, and the answers of apps.
+- `model`, `constraints`, `normal_form`: apps and tasks as types, and the one form of a definition.
+- `capacity`, `fit`: the account of where a task fits, and its table.
 - `apps`: definitions of apps, and how the desired one differs from the current one.
 - `app_data`: what a change of an app does to its data, and the gate that follows.
 - `deployments`: apps as steps, and the deployments that change them.

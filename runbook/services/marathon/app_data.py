@@ -11,14 +11,15 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from functools import cached_property
 
 import pandas as pd
 
 from runbook.hashing import sha256
 from runbook.remote.engine.step import Change
-from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
-from runbook.services.marathon.apps import DEFINITION, App, app_id, differences, hosts_of, tied_to, without_ended
+from runbook.services.common.host_data import DataVolume, Storage
+from runbook.services.marathon.apps import App, app_id, differences
+from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -90,13 +91,13 @@ class AppTransition:
         if any(self.adds_writer(item.own) for item in self.shared):
             return MOVE_DATA
         concerned = self.ending or self.desired is None
-        has_data = self._before or self._after or data_volumes(self.current) or self._has_unknown_data
+        has_data = self._before or self._new.volumes or self._old.volumes or self._has_unknown_data
         return RESTART_STATEFUL if concerned and has_data else None
 
     @property
     def starts(self) -> bool:
         """Whether the change starts tasks."""
-        return self._instances > 0 and (self.restarts or self._added > 0)
+        return self._new.instances > 0 and (self.restarts or self._added > 0)
 
     @property
     def ending(self) -> int:
@@ -104,17 +105,16 @@ class AppTransition:
 
         An ended task that Marathon still lists counts too: its successor may start before the change is sent.
         """
-        return len(self._tasks) if self.restarts else max(len(self._tasks) - self._instances, 0)
+        return len(self._tasks) if self.restarts else max(len(self._tasks) - self._new.instances, 0)
 
     @property
     def cost(self) -> str:
         """What happens to the tasks, such as `restarts 2 tasks, ends 1 task`."""
-        present = len(without_ended(self._tasks))
-        restarting = min(present, self._instances) if self.restarts else 0
+        restarting = min(self._present, self._new.instances) if self.restarts else 0
         counts = {
             "restarts": restarting,
-            "ends": present - self._instances,
-            "starts": self._instances - present,
+            "ends": self._present - self._new.instances,
+            "starts": self._new.instances - self._present,
         }
         parts = [f"{verb} {plural(count, 'task')}" for verb, count in counts.items() if count > 0]
         return ", ".join(parts) or "affects no task"
@@ -124,12 +124,12 @@ class AppTransition:
         """Whether a task may run without the current data, now or when the app is next scaled up."""
         if self.desired is None:
             return False
-        if self.relocates or self._before - self._after or (self.ending and self._has_unknown_data):
+        if self.relocates or self._before.difference(self._new.volumes) or (self.ending and self._has_unknown_data):
             return True
         if self.starts and self.ending and any(volume.storage is Storage.ANONYMOUS for volume in self._before):
             return True
-        target = tied_to(self.desired)
-        retied = target != tied_to(self.current)
+        target = self._new.tied_to
+        retied = target != self._old.tied_to
         if any(volume.is_per_host for volume in self._before):
             return (self.starts or retied) and not (target and self._hosts == {target})
         persistent = any(volume.storage is Storage.PERSISTENT for volume in self._before)
@@ -140,9 +140,9 @@ class AppTransition:
         """Whether the change may start a task on a volume that another task of the app uses at that time."""
         if self.desired is None or not self.starts:
             return False
-        apart = ["hostname", "UNIQUE"] in [list(words[:2]) for words in self.desired.get("constraints") or ()]
-        common = [volume for volume in self._after if not volume.is_per_task]
-        if self._instances > 1 and any(not (apart and volume.is_per_host) for volume in common):
+        apart = any((rule.attribute, rule.operator) == ("hostname", "UNIQUE") for rule in self._new.constraints)
+        common = [volume for volume in self._new.volumes if not volume.is_per_task]
+        if self._new.instances > 1 and any(not (apart and volume.is_per_host) for volume in common):
             return True
         in_use = {(volume.storage, volume.name) for volume in self._before}
         return self._mixes_versions and any((volume.storage, volume.name) in in_use for volume in common)
@@ -154,20 +154,17 @@ class AppTransition:
         `UNIQUE` does not keep these apart (Marathon 1.1.1, `ResourceMatcher.scala`).
         """
         if not self.restarts or self.only is not None:
-            outdated = {task["id"] for task in self.current.get("tasks") or () if DEFINITION in task}
+            outdated = {task.id for task in self._old.tasks if task.definition or task.is_unknown}
             return bool(outdated.difference(self.only or ()))
-        strategy = (self.desired or {}).get("upgradeStrategy") or {}
-        overlaps = any(strategy.get(name, 1) > 0 for name in ("minimumHealthCapacity", "maximumOverCapacity"))
-        return bool(self.ending) and (overlaps or len(self._tasks) > 1)
+        return bool(self.ending) and (any(self._new.upgrade) or len(self._tasks) > 1)
 
     def adds_writer(self, volume: DataVolume) -> bool:
         """Return whether more tasks than now write to a volume of the desired app, or may do so on other hosts."""
         if self.only is not None:
             return False
-        if self._instances > len(without_ended(self._tasks)) or volume not in self._before:
+        if self._new.instances > self._present or volume not in self._before:
             return True
-        constraints = sorted((self.desired or {}).get("constraints") or ())
-        return any(sorted(app.get("constraints") or ()) != constraints for app in self._in_force)
+        return any(set(app.constraints) != set(self._new.constraints) for app in self._in_force)
 
     def describe(self, names: Mapping[str, str]) -> str:
         """Return the data, its hosts, and what happens to it. `names` maps the addresses of hosts to their names."""
@@ -187,7 +184,7 @@ class AppTransition:
 
     def rows(self, names: Mapping[str, str]) -> Iterator[tuple[str, str, str, str]]:
         """Yield task, host, data, and the place of the data afterwards for each task; one row if there is no task."""
-        places = [(task["id"], task["host"]) for task in self._tasks] or [("", tied_to(self.current))]
+        places = [(task.id, task.host) for task in self._tasks] or [("", self._old.tied_to)]
         for task, host in sorted(places):
             yield task, names.get(host, host), self._data, "; ".join([self._destination(names), *self._other_writers])
 
@@ -197,53 +194,58 @@ class AppTransition:
         return list(dict.fromkeys(f"{item.writer} can also write to {item.place}" for item in self.shared))
 
     def _destination(self, names: Mapping[str, str]) -> str:
-        if self.desired is None or not self._after:
+        if self.desired is None or not self._new.volumes:
             return "no volume"
-        target = tied_to(self.desired)
-        data = ", ".join(host_data(self.desired))
-        if target or any(volume.is_per_host for volume in self._after):
+        target = self._new.tied_to
+        data = ", ".join(self._new.data)
+        if target or any(volume.is_per_host for volume in self._new.volumes):
             return f"{data} on {names.get(target, target) or 'any slave'}"
         return data
 
     @property
     def _before(self) -> frozenset[DataVolume]:
-        return frozenset(volume for app in self._in_force for volume in data_volumes(app))
+        return frozenset(volume for app in self._in_force for volume in app.volumes)
 
     @property
     def _data(self) -> str:
-        in_use = dict.fromkeys(place for app in self._in_force for place in host_data(app))
-        return ", ".join(in_use or host_data(self.current))
+        in_use = dict.fromkeys(place for app in self._in_force for place in app.data)
+        return ", ".join(in_use or self._old.data)
 
     @property
-    def _in_force(self) -> list[App]:
+    def _in_force(self) -> list[MarathonApp]:
         """The definitions that the tasks run. After a cancelled deployment, that is not the current one."""
-        return [task.get(DEFINITION) or self.current for task in self._tasks] or [self.current]
+        return [task.definition or self._old for task in self._tasks] or [self._old]
 
     @property
     def _has_unknown_data(self) -> bool:
-        return any(task.get(DEFINITION, self.current) is None for task in self._tasks)
+        return any(task.is_unknown for task in self._tasks)
 
     @property
-    def _after(self) -> frozenset[DataVolume]:
-        return frozenset(data_volumes(self.desired or {}))
-
-    @property
-    def _tasks(self) -> list[Mapping[str, Any]]:
+    def _tasks(self) -> list[MarathonTask]:
         """The tasks that the change may end. A lost task counts: it may still run, and its host has the data."""
-        return [task for task in self.current.get("tasks") or () if self.only is None or task["id"] in self.only]
+        return [task for task in self._old.tasks if self.only is None or task.id in self.only]
+
+    @property
+    def _present(self) -> int:
+        return sum(task.may_run for task in self._tasks)
+
+    @cached_property
+    def _old(self) -> MarathonApp:
+        return MarathonApp.of(self.current)
+
+    @cached_property
+    def _new(self) -> MarathonApp:
+        """The desired app; for a deletion, one without instances and volumes."""
+        return MarathonApp.of(self.desired or {"instances": 0})
 
     @property
     def _hosts(self) -> set[str]:
         """The hosts that have the data; empty if the app has no task and is not tied to a host."""
-        return set(hosts_of({**self.current, "tasks": self._tasks}))
-
-    @property
-    def _instances(self) -> int:
-        return 0 if self.desired is None else int(self.desired.get("instances", 1))
+        return set(replace(self._old, tasks=tuple(self._tasks)).hosts)
 
     @property
     def _added(self) -> int:
-        return self._instances - int(self.current.get("instances", 1))
+        return self._new.instances - self._old.instances
 
 
 def guarded(change: Change, site: Site, *transitions: AppTransition) -> Change:

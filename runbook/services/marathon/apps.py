@@ -24,11 +24,9 @@ Sources: Marathon's REST API documentation of 1.0 and of 1.5 (AppDefinition.json
 from __future__ import annotations
 
 import json
-import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from datetime import datetime
 from functools import cache
 from importlib.resources import files
 from pathlib import Path
@@ -38,7 +36,15 @@ from runbook import secrets
 from runbook.errors import AppInvalid
 from runbook.secrets import MASK, Secret, SecretReference
 from runbook.services.common.versions import version_numbers
+from runbook.services.marathon.model import DEFINITION as DEFINITION
+from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.normal_form import app_id as app_id
+from runbook.services.marathon.normal_form import dependencies_of as dependencies_of
+from runbook.services.marathon.normal_form import docker_of as docker_of
+from runbook.services.marathon.normal_form import image_of as image_of
 from runbook.services.marathon.normal_form import normal_form
+from runbook.services.marathon.normal_form import port_mappings_of as port_mappings_of
+from runbook.services.marathon.normal_form import volumes_of as volumes_of
 from runbook.site import Site, app_fields, read_app
 from runbook.site.apps import masked_app
 
@@ -53,10 +59,6 @@ STATE = app_fields.STATE
 """Fields that Marathon sets: they describe the state of an app and are not part of its definition."""
 TASKS = "tasks"
 """The `field` of the difference that only a restart removes."""
-DEFINITION = "definition"
-"""The key under which the client adds to an outdated task the definition that it runs; None if that is unknown."""
-LIVE = frozenset({"TASK_STAGING", "TASK_STARTING", "TASK_RUNNING", "TASK_KILLING"})
-"""The states of a task that has not ended and is not lost."""
 
 
 # definitions from the parameters and from files
@@ -84,11 +86,6 @@ def app_from_file(path: str | Path) -> App:
     return read_app(path)
 
 
-def app_id(name: str) -> str:
-    """Return the absolute id of an app, as Marathon returns it: `/hello` for `hello`."""
-    return "/" + name.strip("/")
-
-
 _TASK = re.compile(r"(?P<app>.+?)\.(?:instance-|marathon-)?[0-9a-f]{8}-[0-9a-f-]{27}(?:\._.+)?")
 
 
@@ -101,87 +98,28 @@ def app_of_task(task_id: str) -> str | None:
     return app_id(match["app"].replace("_", "/")) if match else None
 
 
-# parts of a definition
-
-
-def docker_of(app: Mapping[str, Any]) -> App:
-    """Return the Docker settings of an app; empty if it runs no Docker image."""
-    return (app.get("container") or {}).get("docker") or {}
-
-
-def image_of(app: Mapping[str, Any]) -> str:
-    """Return the Docker image of an app; empty if it has none, or if the definition is malformed."""
-    match app:
-        case {"container": {"docker": {"image": str(image)}}}:
-            return image
-    return ""
-
-
-def volumes_of(app: App) -> list[App]:
-    """Return the volumes of an app."""
-    return (app.get("container") or {}).get("volumes") or []
-
-
-def port_mappings_of(app: App) -> list[App] | None:
-    """Return the port mappings of an app, or None. Marathon 1.5 moved them from `docker` to `container`."""
-    mappings: list[App] | None = (app.get("container") or {}).get("portMappings") or docker_of(app).get("portMappings")
-    return mappings
-
-
-def dependencies_of(app: App) -> list[str]:
-    """Return the absolute ids of an app's dependencies, sorted: `../db` of `/shop/web` is `/shop/db`.
-
-    Marathon 1.1 resolves a relative one from the app's own id (`withCanonizedIds` in AppDefinition.scala). Later
-    versions resolve it from the root, so requests contain only absolute ids. An id that begins with a name is read
-    from the root, because no app can be below another app.
-    """
-    names = app.get("dependencies") or ()
-    paths = (posixpath.join(app_id(app["id"]) if name.startswith(".") else "/", name) for name in names)
-    return sorted({app_id(posixpath.normpath(path)) for path in paths})
+# views of `MarathonApp` for a dictionary
 
 
 def tied_to(app: App) -> str:
-    """Return the hostname of the slave that an app is tied to; empty if any slave may run it."""
-    for field, operator, value in (words for words in app.get("constraints") or () if len(words) == 3):
-        if field not in ("hostname", "@hostname") or not value:
-            continue
-        if operator in ("CLUSTER", "IS"):
-            return str(value)
-        if operator == "LIKE" and re.fullmatch(r"(?:[\w-]|\\?\.)+", value):  # a pattern that is a plain name
-            return str(value).replace("\\", "")
-    return ""
+    """Return the hostname of the slave that an app is tied to; empty if several slaves may run it."""
+    return MarathonApp.of(app).tied_to
 
 
 def hosts_of(app: App) -> list[str]:
     """Return the slaves on which the tasks of an app run; without a task, the slave that it is tied to, if any."""
-    return sorted({task["host"] for task in app.get("tasks") or ()} or {tied_to(app)} - {""})
+    return MarathonApp.of(app).hosts
 
 
 def is_instance(task: Mapping[str, Any]) -> bool:
-    """Whether a task counts as an instance of its app, started or not.
-
-    Marathon 1.1.2 and later list a task that was lost with its host for a while, in addition to its replacement. From
-    1.2 on they also list reservations, which have no version.
-    """
-    return bool(task.get("version")) and task.get("state", "TASK_RUNNING") in LIVE
-
-
-def without_ended(tasks: Iterable[Mapping[str, Any]] | None) -> list[Mapping[str, Any]]:
-    """Return the tasks that may still run, which includes lost ones.
-
-    Marathon 1.8 lists an ended task until its successor starts; with a persistent volume, also while it is suspended.
-    """
-    ended = ("TASK_FINISHED", "TASK_FAILED", "TASK_KILLED", "TASK_ERROR", "TASK_DROPPED", "TASK_GONE")
-    return [task for task in tasks or () if task.get("state") not in ended]
+    """Return whether a task counts as an instance of its app, started or not."""
+    return MarathonTask.of(task).is_instance
 
 
 def outdated_tasks(app: App) -> list[App]:
-    """Return the instances that were started with an earlier definition; none if the app is listed without tasks."""
-    changed = (app.get("versionInfo") or {}).get("lastConfigChangeAt")
-    if changed is None:
-        return []
-    instances = filter(is_instance, app.get("tasks") or ())
-    return [task for task in instances if datetime.fromisoformat(task["version"]) < datetime.fromisoformat(changed)]
+    """Return the instances that were started with an earlier definition."""
+    outdated = {task.id for task in MarathonApp.of(app).outdated}
+    return [task for task in app.get("tasks") or () if task["id"] in outdated]
 
 
 # differences

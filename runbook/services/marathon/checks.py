@@ -36,9 +36,9 @@ from runbook.services.marathon import stalls
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import NEW_FRAMEWORK_ID, explain_app, slaves_of
+from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.restore_guard import UNFINISHED as UNFINISHED
 from runbook.services.marathon.steps import place_of
-from runbook.services.marathon.tables import Task, is_instance
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import address_of
@@ -478,16 +478,15 @@ def answers(site: Site, name: str, text: str) -> CheckOutcome:
     If instances are missing, the outcome explains why. Raises ServiceError if Marathon does not answer.
     """
     with Marathon.of(site) as marathon:
-        app = marathon.find(name)
-        if app is None:
+        if (listed := marathon.find(name)) is None:
             return CheckOutcome(False, f"there is no app {app_id(name)}", hint="deploy it", evaluated=False)
-        names = host_names(site)
+        app, names = MarathonApp.of(listed), host_names(site)
         addresses = {host.name: host.address for host in site.hosts}
-        replies = [_reply(task, text, names, addresses) for task in app["tasks"] if is_instance(task)]
-        missing = len(replies) < app["instances"]
+        replies = [_reply(task, text, names, addresses) for task in app.instance_tasks]
+        missing = len(replies) < app.instances
         findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
     wrong = [place for place, reply in replies if not reply.matches]
-    parts = [f"{len(replies)} of {plural(app['instances'], 'instance')} running"] if missing else []
+    parts = [f"{len(replies)} of {plural(app.instances, 'instance')} running"] if missing else []
     parts += [finding.summary for finding in findings]
     if wrong:
         parts.append(f"{', '.join(wrong)} did not answer '{text}'")
@@ -510,17 +509,17 @@ class _Reply(NamedTuple):
     excerpt: str
 
 
-def _reply(task: Task, text: str, names: Mapping[str, str], addresses: Mapping[str, str]) -> tuple[str, _Reply]:
+def _reply(task: MarathonTask, text: str, names: Mapping[str, str], addresses: Mapping[str, str]) -> tuple[str, _Reply]:
     """Return the `host:port` of a task, and its answer over HTTP.
 
     The excerpt begins with `text` if the beginning of the answer does not contain it.
     `names` maps the addresses of hosts to their names. A host of the site is asked at its entry in `addresses`: the
     name that its slave reports may mean nothing on this machine, or another host.
     """
-    if not task.get("ports"):
-        return task["id"], _Reply(False, "it has no port")
-    host = addresses.get(names.get(task["host"], ""), task["host"])
-    port = task["ports"][0]
+    if not task.ports:
+        return task.id, _Reply(False, "it has no port")
+    host = addresses.get(names.get(task.host, ""), task.host)
+    port = task.ports[0]
     place = f"{names.get(host, host)}:{port}{route_note(host)}"
     content = b""
     deadline = time.monotonic() + PATIENCE.whole

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.apps import App
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.maintenance import is_connected
 from runbook.services.mesos.tables import listed_tasks
@@ -20,9 +21,9 @@ from runbook.site import Site
 
 def lacks_results(app: App) -> bool:
     """Return whether an app without a deployment has only COMMAND checks, and a running task without a result."""
-    protocols = {check.get("protocol") for check in app.get("healthChecks") or ()}
-    known = app.get("tasksHealthy", 0) + app.get("tasksUnhealthy", 0)
-    return protocols == {"COMMAND"} and not app.get("deployments") and known < app.get("tasksRunning", 0)
+    listed = MarathonApp.of(app)
+    protocols = {check.protocol for check in listed.health_checks}
+    return protocols == {"COMMAND"} and not listed.deployments and listed.healthy + listed.unhealthy < listed.running
 
 
 def health_in_mesos(site: Site) -> dict[str, bool]:

@@ -6,68 +6,69 @@ from collections.abc import Callable, Collection
 from typing import TypeVar
 
 from runbook.concurrency import poll
-from runbook.services.marathon.apps import App, outdated_tasks
+from runbook.services.marathon.model import AnyApp, MarathonApp
 
-Apps = TypeVar("Apps", bound=Collection[App])
+Apps = TypeVar("Apps", bound=Collection[AnyApp])
 
 LONGEST_WAIT = 120.0
 """The most seconds to wait for the next health check."""
 
 
-def is_complete(app: App) -> bool:
+def is_complete(app: AnyApp) -> bool:
     """Return whether all instances of a listed app run, and are healthy if it has health checks."""
-    return bool(app.get("tasksHealthy" if app.get("healthChecks") else "tasksRunning", 0) >= app["instances"])
+    app = MarathonApp.of(app)
+    return (app.healthy if app.health_checks else app.running) >= app.instances
 
 
-def is_rolled_out(app: App) -> bool:
+def is_rolled_out(app: AnyApp) -> bool:
     """Return whether an app that is listed with its tasks is complete, and neither deploying nor outdated."""
     return app_state(app) in ("running", "suspended")
 
 
-def app_state(app: App) -> str:
+def app_state(app: AnyApp) -> str:
     """Return the state of an app that is listed with its tasks. It is rolled out only if `running` or `suspended`.
 
     The others, of which the first that applies is returned: `down` (no task runs, with or without a deployment),
     `deploying`, `outdated` (a task runs an earlier definition), `waiting` (for further tasks), `unhealthy`, and
     `health unknown` (a task has no result of its health check yet).
     """
-    running, instances = app.get("tasksRunning", 0), app["instances"]
-    if instances and not running:
+    app = MarathonApp.of(app)
+    if app.instances and not app.running:
         return "down"
-    if app.get("deployments"):
+    if app.deployments:
         return "deploying"
-    if outdated_tasks(app):
+    if app.outdated:
         return "outdated"
-    if not instances:
+    if not app.instances:
         return "suspended"
-    if running < instances:
+    if app.running < app.instances:
         return "waiting"
-    if app.get("tasksUnhealthy"):
+    if app.unhealthy:
         return "unhealthy"
     return "running" if is_complete(app) else "health unknown"
 
 
-def task_counts(app: App) -> str:
+def task_counts(app: AnyApp) -> str:
     """Return the numbers behind `app_state`, such as `2 of 2 running, 2 of earlier versions, deploying`."""
-    parts = [f"{app.get('tasksRunning', 0)} of {app['instances']} running"]
-    if app.get("healthChecks"):
-        parts.append(f"{app.get('tasksHealthy', 0)} healthy")
-    if outdated := outdated_tasks(app):
-        parts.append(f"{len(outdated)} of earlier versions")
-    if app.get("deployments"):
+    app = MarathonApp.of(app)
+    parts = [f"{app.running} of {app.instances} running"]
+    if app.health_checks:
+        parts.append(f"{app.healthy} healthy")
+    if app.outdated:
+        parts.append(f"{len(app.outdated)} of earlier versions")
+    if app.deployments:
         parts.append("deploying")
     return ", ".join(parts)
 
 
-def awaits_health_check(app: App) -> bool:
+def awaits_health_check(app: AnyApp) -> bool:
     """Return whether all instances of an app run without a deployment, and the health of none is known.
 
     A new leader of Marathon 1.1.1 knows no result until the next check, which is 60 s later by default.
     """
-    if not app.get("healthChecks") or app.get("deployments") or not app["instances"]:
-        return False
-    known = app.get("tasksHealthy", 0) + app.get("tasksUnhealthy", 0)
-    return not known and app.get("tasksRunning", 0) >= app["instances"]
+    app = MarathonApp.of(app)
+    is_complete_without_checks = app.running >= app.instances > 0 and not app.deployments
+    return is_complete_without_checks and bool(app.health_checks) and not app.healthy + app.unhealthy
 
 
 def with_known_health(apps: Apps, read: Callable[[], Apps]) -> Apps:
@@ -75,8 +76,8 @@ def with_known_health(apps: Apps, read: Callable[[], Apps]) -> Apps:
 
     Raises the errors of `read`.
     """
-    waiting = filter(awaits_health_check, apps)
-    intervals = [check.get("intervalSeconds", 60) for app in waiting for check in app["healthChecks"]]
+    waiting = filter(awaits_health_check, map(MarathonApp.of, apps))
+    intervals = [check.interval for app in waiting for check in app.health_checks]
     if not intervals:
         return apps
     seconds = min(max(intervals) * 1.25, LONGEST_WAIT)

@@ -19,8 +19,6 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
-import pandas as pd
-
 from runbook.concurrency import poll
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
 from runbook.events import emit, emit_progress
@@ -45,9 +43,11 @@ from runbook.services.marathon.apps import (
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.diagnose import STUCK, explain_app, explain_lock, slaves_of
+from runbook.services.marathon.fit import Slaves
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.rollback import rollback_hint
 from runbook.services.marathon.shared_data import DataWriters
-from runbook.services.marathon.tables import is_instance, named_tasks, task_state
+from runbook.services.marathon.tables import named_tasks
 from runbook.services.marathon.validity import require_addressable, require_valid
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
@@ -314,8 +314,8 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         """Scale down, and wait for that alone: `follow` would also wait for the outdated tasks that remain."""
 
         def has_shrunk() -> bool:
-            app = client.app(self.name)
-            return not app["deployments"] and sum(map(is_instance, app["tasks"])) <= self.app["instances"]
+            app = MarathonApp.of(client.app(self.name))
+            return not app.deployments and len(app.instance_tasks) <= self.app["instances"]
 
         client.scale(self.name, self.app["instances"], force=self.force)
         if not poll(has_shrunk, seconds=self.deadline, interval=INTERVAL):
@@ -469,7 +469,7 @@ def follow(
     *,
     deadline: float = DEADLINE,
     interval: float = INTERVAL,
-    slaves: Callable[[], pd.DataFrame] | None = None,
+    slaves: Callable[[], Slaves] | None = None,
     report: Callable[[Progress], None] = lambda progress: None,
 ) -> Progress:
     """Wait until a deployment has ended and the app has the desired instances; return the last progress.
@@ -548,7 +548,7 @@ def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
     if app is None:
         problem = "" if deployment else "the app does not exist: it was deleted, or its deployment rolled back"
         return replace(progress, problem=problem)
-    progress = _with_counts(progress, app, deployment, change)
+    progress = _with_counts(progress, MarathonApp.of(app), deployment, change)
     item = next((item for item in marathon.queue() if item["app"]["id"] == change.app_id), None)
     if item is not None:
         progress = replace(progress, waiting=item["count"], delay=float(item["delay"]["timeLeftSeconds"]))
@@ -562,30 +562,31 @@ def _progress_of(marathon: Marathon, change: AppChange) -> Progress:
     return replace(progress, done=has_settled and is_rolled_out(app | counts))
 
 
-def _with_counts(progress: Progress, app: App, deployment: Mapping[str, Any] | None, change: AppChange) -> Progress:
+def _with_counts(
+    progress: Progress, app: MarathonApp, deployment: Mapping[str, Any] | None, change: AppChange
+) -> Progress:
     """Return the progress with the counts of an app's tasks.
 
     Tasks are old if their version is from before the last change of the app's configuration. During a restart, all
     earlier tasks are old too, although a restart does not update `lastConfigChangeAt` (GroupVersioningUtil.scala).
     """
-    since = _time(app.get("versionInfo", {}).get("lastConfigChangeAt", app["version"]))
+    since = app.changed_at or app.version
     if deployment is not None and any(
-        action.get("app") == app["id"] and action["action"] == "RestartApplication"
+        action.get("app") == app.id and action["action"] == "RestartApplication"
         for step in deployment["steps"]
         for action in step
     ):
-        since = max(since, _time(deployment["version"]))
+        since = max(since, deployment["version"], key=_time)
     if change.restarts and change.version:  # its deployment may not be listed yet
-        since = max(since, _time(change.version))
-    tasks = [task for task in app.get("tasks", ()) if is_instance(task)]
-    states = [task_state(task) for task in tasks if _time(task["version"]) >= since]
+        since = max(since, change.version, key=_time)
+    states = [task.state for task in app.instance_tasks if not task.is_before(since)]
     return replace(
         progress,
-        instances=app["instances"],
+        instances=app.instances,
         running=len(states) - states.count("staging"),
-        healthy=states.count("healthy") if app.get("healthChecks") else None,
+        healthy=states.count("healthy") if app.health_checks else None,
         staging=states.count("staging"),
-        old=len(tasks) - len(states),
+        old=len(app.instance_tasks) - len(states),
     )
 
 

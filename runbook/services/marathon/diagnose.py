@@ -15,20 +15,21 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-import pandas as pd
-
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
 from runbook.secrets import mask
 from runbook.services.common.known_failures import FailureKey, KnownFailure, find_failures, select
-from runbook.services.marathon.apps import App, app_id, is_instance, outdated_tasks
+from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.capacity import AppPlacement, Shortage
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.fit import FIT as FIT
+from runbook.services.marathon.fit import Slaves, as_capacity
 from runbook.services.marathon.fit import fit_table as fit_table
 from runbook.services.marathon.fit import host_ports as host_ports
 from runbook.services.marathon.fit import slaves_of as slaves_of
+from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.rollback import rollback_hint
-from runbook.services.marathon.tables import Task, seconds, task_state
+from runbook.services.marathon.tables import seconds
 from runbook.services.mesos.diagnose import KNOWN as KNOWN_OF_MESOS
 from runbook.wording import plural
 
@@ -192,7 +193,7 @@ STUCK = "a deployment does not end, although all tasks are new and well"
 
 
 def explain_app(
-    marathon: Marathon, name: str, slaves: Callable[[], pd.DataFrame] | None = None, *, since: str | None = None
+    marathon: Marathon, name: str, slaves: Callable[[], Slaves] | None = None, *, since: str | None = None
 ) -> Findings:
     """Ask Marathon and Mesos about an app, and explain why it does not run as it should.
 
@@ -207,7 +208,9 @@ def explain_app(
     if app is None:
         return Findings(app_id(name), ())
     of_deployments = [
-        finding for deployment in deployments for finding in _explain_actions(app, deployment, marathon.url)
+        finding
+        for deployment in deployments
+        for finding in _explain_actions(MarathonApp.of(app), deployment, marathon.url)
     ]
     try:
         findings = [*explain(app, queue, slaves() if slaves else None, since=since), *of_deployments]
@@ -217,16 +220,16 @@ def explain_app(
     return Findings(app_id(name), tuple(findings))
 
 
-def _explain_actions(app: App, deployment: Mapping[str, Any], url: str) -> Iterator[Finding]:
+def _explain_actions(app: MarathonApp, deployment: Mapping[str, Any], url: str) -> Iterator[Finding]:
     """Explain why the current actions of a deployment on an app do not end, if its tasks do not show the cause."""
-    tasks = {task["id"]: task for task in app.get("tasks", ()) if is_instance(task)}
-    for action in (action for action in deployment["currentActions"] if action.get("app") == app["id"]):
+    hosts = {task.id: task.host for task in app.instance_tasks}
+    for action in (action for action in deployment["currentActions"] if action.get("app") == app.id):
         unready = [result for result in action.get("readinessCheckResults") or () if not result["ready"]]
         for result in unready:
-            host = tasks.get(result["taskId"], {}).get("host", "")
+            host = hosts.get(result["taskId"], "")
             hint = "request the path of the check at the task's port, and read the task's output"
             yield Finding(host, "a task is not ready", f"{result['taskId']}: {result['name']} fails", hint)
-        if action["action"] == "RestartApplication" and not unready and _are_replaced(app, tasks, deployment):
+        if action["action"] == "RestartApplication" and not unready and _are_replaced(app, deployment["version"]):
             hint = (
                 "if this lasts, end it without a rollback: "
                 f"curl -X DELETE '{url}/v2/deployments/{deployment['id']}?force=true'"
@@ -234,39 +237,39 @@ def _explain_actions(app: App, deployment: Mapping[str, Any], url: str) -> Itera
             yield Finding("", STUCK, f"{deployment['id']}: 1.1.1 can lose count when its leader changes", hint)
 
 
-def _are_replaced(app: App, tasks: Mapping[str, Task], deployment: Mapping[str, Any]) -> bool:
-    good, began = "healthy" if app.get("healthChecks") else "running", seconds(deployment["version"]) or 0.0
-    new = [task for task in tasks.values() if task_state(task) == good and (seconds(task["version"]) or 0.0) >= began]
-    return bool(len(new) == len(tasks) == app["instances"])
+def _are_replaced(app: MarathonApp, since: str) -> bool:
+    good = "healthy" if app.health_checks else "running"
+    new = [task for task in app.instance_tasks if task.state == good and not task.is_before(since)]
+    return len(new) == len(app.instance_tasks) == app.instances
 
 
 def explain(
-    app: App, queue: Iterable[Mapping[str, Any]], slaves: pd.DataFrame | None = None, *, since: str | None = None
+    app: AnyApp, queue: Iterable[Mapping[str, Any]], slaves: Slaves | None = None, *, since: str | None = None
 ) -> Findings:
     """Explain why an app does not run as it should.
 
-    `app` is the answer of `Marathon.app`, `queue` that of `Marathon.queue`, and `slaves` Mesos' `slaves_table`. Without
+    `app` is the answer of `Marathon.app`, `queue` that of `Marathon.queue`, and `slaves` that of `slaves_of`. Without
     `slaves`, free resources are not examined. Failures before `since`, a time in ISO 8601 such as the version of an
     app, are ignored.
     """
-    name = app_id(app["id"])
-    item = next((item for item in queue if item["app"]["id"] == name), None)
+    app = MarathonApp.of(app)
+    item = next((item for item in queue if item["app"]["id"] == app.id), None)
     delay = item["delay"]["timeLeftSeconds"] if item else 0
     findings: list[Finding] = []
-    failure = app.get("lastTaskFailure")
+    failure = app.raw.get("lastTaskFailure")
     if failure and (seconds(failure["timestamp"]) or 0.0) >= (seconds(since) or 0.0):
         findings.append(_explain_failure(failure, delay))
     if item and slaves is not None and not delay:
-        findings += _explain_waiting(app, item["count"], slaves)
+        findings += _explain_waiting(as_capacity(slaves).place(app), item["count"])
     elif item and not findings:
         evidence = f"{plural(item['count'], 'task')} to be launched, next attempt in {delay} s"
         findings.append(Finding("", "tasks wait to be launched", evidence, "check which slave has room for one"))
-    findings += (finding for task in app.get("tasks", ()) if (finding := _explain_task(app, task)))
-    if not app.get("deployments") and (outdated := outdated_tasks(app)):
-        evidence = f"{plural(len(outdated), 'task')}, and no deployment replaces them"
-        hint = "restart the app" if app["instances"] else "wait: Marathon ends them within 5 minutes"
+    findings += (finding for task in app.tasks if (finding := _explain_task(app, task)))
+    if not app.deployments and app.outdated:
+        evidence = f"{plural(len(app.outdated), 'task')}, and no deployment replaces them"
+        hint = "restart the app" if app.instances else "wait: Marathon ends them within 5 minutes"
         findings.append(Finding("", "tasks run an earlier definition", evidence, hint))
-    return Findings(name, tuple(findings))
+    return Findings(app.id, tuple(findings))
 
 
 def _explain_failure(failure: Mapping[str, Any], delay: float) -> Finding:
@@ -286,64 +289,59 @@ def _explain_failure(failure: Mapping[str, Any], delay: float) -> Finding:
     return Finding(failure["host"], "tasks fail", evidence, hint)
 
 
-def _explain_task(app: App, task: Task) -> Finding | None:
-    match task_state(task):
+def _explain_task(app: MarathonApp, task: MarathonTask) -> Finding | None:
+    match task.state:
         case "unhealthy":
-            failed = [result for result in task["healthCheckResults"] if result and not result["alive"]]
-            reasons = "; ".join(str(result.get("lastFailureCause") or "no answer yet") for result in failed)
             hint = "read the task's output; if it starts slowly, raise gracePeriodSeconds"
-            return Finding(task["host"], "a task is not healthy", f"{task['id']}: {reasons}", hint)
-        case "running" if app.get("healthChecks"):
-            evidence = f"{task['id']}: no result of a health check yet"
+            return Finding(task.host, "a task is not healthy", f"{task.id}: {'; '.join(task.health_failures)}", hint)
+        case "running" if app.health_checks:
+            evidence = f"{task.id}: no result of a health check yet"
             hint = "check that Marathon's hosts reach the task's port, and that it listens on all addresses"
-            return Finding(task["host"], "the health of a task is unknown", evidence, hint)
+            return Finding(task.host, "the health of a task is unknown", evidence, hint)
         case "staging":
-            evidence = f"{task['id']}, since {task['stagedAt']}" if task.get("stagedAt") else task["id"]
+            evidence = f"{task.id}, since {task.staged_at}" if task.staged_at else task.id
             hint = "check whether its image is still being pulled; load it in advance (chapter 5)"
-            return Finding(task["host"], "a task is still starting", evidence, hint)
+            return Finding(task.host, "a task is still starting", evidence, hint)
         case "lost" | "unreachable" as state:
             hint = "start its host, or wait until Marathon replaces the task"
-            return Finding(task["host"], f"a task is {state}", task["id"], hint)
+            return Finding(task.host, f"a task is {state}", task.id, hint)
     return None
 
 
-def _explain_waiting(app: App, count: int, slaves: pd.DataFrame) -> Iterator[Finding]:
+def _explain_waiting(placement: AppPlacement, count: int) -> Iterator[Finding]:
     """Explain why tasks still wait although their launch delay is over."""
-    table = fit_table(app, slaves, app.get("tasks", ()))
     waiting = f"{plural(count, 'task')} to be launched"
-    fitting = table[table["fits"].fillna(False)]
-    if table.empty:
+    if not placement.slaves:
         yield Finding("", "no slave is registered", waiting, "start the slaves (chapter 3)")
-    elif len(fitting):
-        evidence = f"{waiting}; there is room on {', '.join(fitting['host'])}"
+    elif fitting := placement.hosts(True):
+        evidence = f"{waiting}; there is room on {', '.join(fitting)}"
         hint = "wait: Mesos may offer it to another framework first, and Marathon declines offers for 2 min at a time"
         yield Finding("", "Marathon waits for an offer", evidence, hint)
     else:
-        for host, lacks, unknown in zip(table["host"], table["lacks"], table["unknown"], strict=True):
-            if lacks:
-                hint = next(hint for reason, hint in _MAKE_ROOM.items() if reason in lacks)
-                yield Finding(host, "an instance does not fit", lacks, hint)
+        for fit in placement.slaves:
+            if fit.lacks:
+                hint = _MAKE_ROOM[min(lack.kind for lack in fit.lacks)]
+                yield Finding(fit.slave.hostname, "an instance does not fit", fit.reason, hint)
             else:
                 hint = "check the slave's GPUs, fault domain and reservations, and Marathon's log"
-                yield Finding(host, "unknown whether an instance fits", unknown, hint)
+                yield Finding(fit.slave.hostname, "unknown whether an instance fits", fit.reason, hint)
 
 
 _MAKE_ROOM = {
-    "not active": "start the slave, or find out why it is disconnected from the master (chapter 3)",
-    "not among its ports": "set hostPort to 0: Mesos then assigns a port of its ranges",
-    "in use": "set hostPort to 0: a fixed port allows one instance per host",
-    "roles": "add a slave for the app's roles, or change its acceptedResourceRoles or Marathon's mesos_role",
-    "no text": "give the attribute a value that is a text, such as r1 (the slave is then reset), or upgrade Marathon",
-    "constraint": "relax the constraint, or reduce the number of instances",
-    "": "reduce cpus or mem of the app, end other tasks there, or add a slave",
+    Shortage.INACTIVE: "start the slave, or find out why it is disconnected from the master (chapter 3)",
+    Shortage.FOREIGN_PORT: "set hostPort to 0: Mesos then assigns a port of its ranges",
+    Shortage.USED_PORT: "set hostPort to 0: a fixed port allows one instance per host",
+    Shortage.ROLES: "add a slave for the app's roles, or change its acceptedResourceRoles or Marathon's mesos_role",
+    Shortage.MISREAD: "give the attribute a text as its value, such as r1 (this resets the slave), or upgrade Marathon",
+    Shortage.CONSTRAINT: "relax the constraint, or reduce the number of instances",
+    Shortage.AMOUNT: "reduce cpus or mem of the app, end other tasks there, or add a slave",
 }
-"""Hints, keyed by a substring of the column `lacks` of `fit_table`. The first match applies."""
 
 
 # an app that is locked
 
 
-def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], pd.DataFrame]) -> AppLocked:
+def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], Slaves]) -> AppLocked:
     """Return the error `locked`, extended by what the locking deployments are doing and why they do not end.
 
     If this cannot be determined, return the error unchanged. `slaves` returns Mesos' slaves, like `slaves_of`.

@@ -7,8 +7,9 @@ effect. Sources: the answers of Marathon 1.1.1; for later versions their schemas
 from __future__ import annotations
 
 import json
+import posixpath
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from runbook.site.app_fields import STATE
 
@@ -68,7 +69,7 @@ def normal_form(app: Json, stored: Json) -> Json:
         form |= {f"networks[{number}].labels": network["labels"] for number, network in enumerate(networks)}
     else:
         form["ipAddress"] = _ip_address(app)
-    if mode == HOST or (mode == BRIDGE and not _translates(stored) and _given_mappings(app) is None):
+    if mode == HOST or (mode == BRIDGE and not _translates(stored) and port_mappings_of(app) is None):
         form["portDefinitions"] = _ports(app)
     else:
         form["requirePorts"] = None  # no effect; false from 1.5 on
@@ -80,8 +81,67 @@ def _without(fields: Mapping[str, Any] | None, *names: str) -> Json:
     return {name: value for name, value in (fields or {}).items() if name not in names and value is not None}
 
 
-def _docker(app: Json) -> Json:
-    return _without(_without(app.get("container")).get("docker"))
+def app_id(name: str) -> str:
+    """Return the absolute id of an app, as Marathon returns it: `/hello` for `hello`."""
+    return "/" + name.strip("/")
+
+
+def docker_of(app: Mapping[str, Any]) -> Json:
+    """Return the Docker settings of an app; empty if it runs no Docker image."""
+    return (app.get("container") or {}).get("docker") or {}
+
+
+def image_of(app: Mapping[str, Any]) -> str:
+    """Return the Docker image of an app; empty if it has none, or if the definition is malformed."""
+    match app:
+        case {"container": {"docker": {"image": str(image)}}}:
+            return image
+    return ""
+
+
+def volumes_of(app: Json) -> list[Json]:
+    """Return the volumes of an app."""
+    return (app.get("container") or {}).get("volumes") or []
+
+
+def dependencies_of(app: Json) -> list[str]:
+    """Return the absolute ids of an app's dependencies, sorted: `../db` of `/shop/web` is `/shop/db`.
+
+    Marathon 1.1 resolves a relative one from the app's own id (`withCanonizedIds` in AppDefinition.scala). Later
+    versions resolve it from the root, so requests contain only absolute ids. An id that begins with a name is read
+    from the root, because no app can be below another app.
+    """
+    names = app.get("dependencies") or ()
+    paths = (posixpath.join(app_id(app["id"]) if name.startswith(".") else "/", name) for name in names)
+    return sorted({app_id(posixpath.normpath(path)) for path in paths})
+
+
+class UpgradeStrategy(NamedTuple):
+    """The shares of the instances that must stay healthy during an upgrade, and that may run in addition."""
+
+    minimum_health: float
+    over_capacity: float
+
+
+def upgrade_strategy(app: Json) -> UpgradeStrategy:
+    """Return the strategy of an app. Only an explicit `residency` changes its default."""
+    if app.get("upgradeStrategy") is None and app.get("residency") is not None:
+        return UpgradeStrategy(0.5, 0)
+    strategy = _UPGRADE | _without(app.get("upgradeStrategy"))
+    return UpgradeStrategy(strategy["minimumHealthCapacity"], strategy["maximumOverCapacity"])
+
+
+class HealthCheck(NamedTuple):
+    """The protocol of a health check, and the seconds between two of its runs."""
+
+    protocol: str
+    interval: float
+
+
+def health_checks(app: Json) -> tuple[HealthCheck, ...]:
+    """Return the health checks of an app."""
+    checks = map(_health_check, app.get("healthChecks") or ())
+    return tuple(HealthCheck(check["protocol"], check["intervalSeconds"]) for check in checks)
 
 
 # networks and ports
@@ -105,7 +165,7 @@ def _networks(app: Json, stored: Json) -> list[Json]:
 def _older_network(app: Json) -> Json:
     """Return the network that the fields of Marathon up to 1.4 describe."""
     address = _without(app.get("ipAddress"))
-    if network := _docker(app).get("network"):
+    if network := docker_of(app).get("network"):
         mode = _MODES[network]
     elif app.get("ipAddress") is None:
         mode = HOST
@@ -131,27 +191,48 @@ def _discovery_ports(app: Json) -> list[Json]:
     return [{"protocol": "tcp"} | _without(port) for port in discovery.get("ports") or ()]
 
 
-def _given_mappings(app: Json) -> list[Json] | None:
+def host_ports(app: Json) -> list[int]:
+    """Return the ports that a task needs on its slave; 0 means any port.
+
+    Port mappings replace the definitions (PortsMatcher.scala of 1.1.1 to 1.8.222). On a container network, a mapping
+    without `hostPort` takes none.
+    """
+    mode, mappings = _networks(app, app)[0]["mode"], port_mappings_of(app)
+    if mappings or (mappings is not None and mode != HOST):
+        ports = [mapping.get("hostPort") for mapping in mappings]
+        return [int(port or 0) for port in ports if port is not None or mode != CONTAINER]
+    return [int(port["port"]) if app.get("requirePorts") else 0 for port in port_definitions(app)]
+
+
+def port_definitions(app: Json) -> list[Json]:
+    """Return the ports on the host's network. Without an address of its own, an app has one by default."""
+    if (ports := _ports(app)) is not None:
+        return ports
+    return [] if app.get("ipAddress") is not None else [_PORT]
+
+
+def port_mappings_of(app: Json) -> list[Json] | None:
+    """Return the port mappings of an app, or None. Marathon 1.5 moved them from `docker` to `container`."""
     newer = _without(app.get("container")).get("portMappings")
-    mappings: list[Json] | None = newer or _docker(app).get("portMappings", newer)
+    mappings: list[Json] | None = newer or _without(docker_of(app)).get("portMappings", newer)
     return mappings
 
 
 def _keeps_mappings_on_host(stored: Json) -> bool:
     """Whether it has mappings on the host's network. 1.1 takes their ports (PortsMatcher.scala); 1.3 drops them."""
-    return not _translates(stored) and _older_network(stored)["mode"] == HOST and bool(_given_mappings(stored))
+    return not _translates(stored) and _older_network(stored)["mode"] == HOST and bool(port_mappings_of(stored))
 
 
 def _port_mappings(app: Json, mode: str, stored: Json) -> list[Json]:
     """Return the port mappings, with those that Marathon adds from 1.5 on."""
     if mode == HOST and not _keeps_mappings_on_host(stored):
         return []
-    mappings = _given_mappings(app)
+    mappings = port_mappings_of(app)
     if _translates(stored):
         if ports := _discovery_ports(app):
             mappings = [_without(port, "number") | {"containerPort": port.get("number")} for port in ports]
         if mappings is None:  # Marathon adds one, unless the app is older than 1.5
-            mappings = [{}] if _given_mappings(stored) else []
+            mappings = [{}] if port_mappings_of(stored) else []
         mappings = mappings + [{}] * (len(_ports(app) or ()) - len(mappings))
     # On a container network, a mapping without `hostPort` opens no port of the host.
     defaults = _PORT_MAPPING if mode == CONTAINER else _PORT_MAPPING | {"hostPort": 0}
@@ -176,7 +257,7 @@ def _container(app: Json, mappings: list[Json]) -> Json | None:
         container.get("volumes", ()), key=lambda item: json.dumps(item, sort_keys=True, default=str)
     )
     container["portMappings"] = mappings
-    if docker := _without(_docker(app), "network", "portMappings"):
+    if docker := _without(docker_of(app), "network", "portMappings"):
         container["docker"] = _DOCKER | docker
     if not any(container.values()):
         return None

@@ -1,95 +1,79 @@
 """Whether the tasks of planned deployments fit on the slaves.
 
-This is a forecast: Marathon chooses the slaves itself, and other frameworks take resources too.
-
-Source: Marathon's 'Application Deployments' (`minimumHealthCapacity`).
+Sources: Marathon's 'Application Deployments' (`minimumHealthCapacity`); `TaskReplaceActor.scala` of 1.1.1 and 1.8.222.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from dataclasses import dataclass
 from functools import cached_property
-from typing import Any
-
-import pandas as pd
 
 from runbook.errors import ServiceError
-from runbook.services.marathon.apps import App
-from runbook.services.marathon.fit import fit_rows, free_after, host_ports
-from runbook.services.marathon.tables import Task, is_instance
-from runbook.site.ports import PortRanges
+from runbook.services.marathon.capacity import AppPlacement, ClusterCapacity
+from runbook.services.marathon.fit import Slaves, as_capacity
+from runbook.services.marathon.model import AnyApp, MarathonApp
 from runbook.wording import first
 
-FITS = "fits"
-DOES_NOT_FIT = "DOES NOT FIT"
 
-Slave = dict[Any, Any]
-"""A row of Mesos' `slaves_table`."""
+@dataclass(frozen=True)
+class DeploymentFit:
+    """What the slaves lack for a deployment, or else what is unknown. Both are empty if it fits."""
+
+    lacks: str = ""
+    doubt: str = ""
+
+    def __str__(self) -> str:
+        if self.lacks:
+            return f"DOES NOT FIT: {self.lacks}"
+        return f"unknown whether it fits: {self.doubt}" if self.doubt else "fits"
 
 
 class Room:
     """The free resources of the slaves. Each deployment takes its share, so that a later one finds what is left.
 
-    `slaves` returns Mesos' `slaves_table`. It is called once, when it is first needed.
+    `slaves` is called once, when it is first needed.
     """
 
-    def __init__(self, slaves: Callable[[], pd.DataFrame]) -> None:
+    def __init__(self, slaves: Callable[[], Slaves]) -> None:
         self._ask = slaves
 
-    def take(self, desired: App, current: App | None = None, *, restarts: bool = True) -> str:
-        """Place the tasks that a deployment starts. Return `FITS`, `DOES_NOT_FIT` with what is missing, or a doubt.
+    def take(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> str:
+        """Return the result of `deploy` in words."""
+        return str(self.deploy(desired, current, restarts=restarts))
+
+    def deploy(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> DeploymentFit:
+        """Place the tasks that a deployment starts.
 
         `current` is the app with its tasks, if it exists. `restarts`: they are replaced.
         """
-        if self._slaves is None:
-            return "unknown whether it fits: Mesos does not answer"
-        instances = int(desired.get("instances", 1))
-        tasks = [task for task in (current or {}).get("tasks") or () if is_instance(task)]
-        if current is not None and restarts and tasks:
-            capacity = (desired.get("upgradeStrategy") or {}).get("minimumHealthCapacity", 1)
-            overlaps = math.ceil(capacity * instances) >= len(tasks)  # no old task may end before a new one runs
-            rows = fit_rows(desired, self._slaves)
-            if overlaps and all(row["fits"] is False for row in rows):
-                return f"{DOES_NOT_FIT}: no room for a new task beside the old ones ({_lacks(rows)})"
-            for task in tasks:
-                self._release(current, task)
+        if (capacity := self._capacity) is None:
+            return DeploymentFit(doubt="Mesos does not answer")
+        app, old = MarathonApp.of(desired), MarathonApp.of(current or {})
+        tasks, doubt = old.instance_tasks, ""
+        if restarts and tasks:
+            # No old task may end before a new one runs, except for a task on a persistent volume.
+            overlaps = math.ceil(app.upgrade.minimum_health * app.instances) >= len(tasks) and not app.is_resident
+            if overlaps and (placement := capacity.place(app, ())).best is None:
+                return DeploymentFit(f"no room for a new task beside the old ones ({_lacks(placement)})")
+            capacity.release(old)
             tasks = []
-        return self._place(desired, instances, tasks)
+        while len(tasks) < app.instances:
+            placement = capacity.place(app, tasks)
+            if placement.best is None:
+                return DeploymentFit(f"room for {len(tasks)} of {app.instances} instances ({_lacks(placement)})")
+            doubt = doubt or placement.best.reason
+            tasks.append(capacity.take(app, placement.best))
+        return DeploymentFit(doubt=doubt)
 
     @cached_property
-    def _slaves(self) -> list[Slave] | None:
+    def _capacity(self) -> ClusterCapacity | None:
         try:
-            return self._ask().to_dict("records")
+            return as_capacity(self._ask())
         except ServiceError:
             return None
 
-    def _place(self, app: App, instances: int, tasks: list[Task]) -> str:
-        slaves, doubt = self._slaves or [], ""
-        while len(tasks) < instances:
-            rows = fit_rows(app, slaves, tasks)
-            places = [(slave, row) for slave, row in zip(slaves, rows, strict=True) if row["fits"] is not False]
-            if not places:
-                return f"{DOES_NOT_FIT}: room for {len(tasks)} of {instances} instances ({_lacks(rows)})"
-            slave, row = max(places, key=lambda place: place[0]["mem_free"])
-            doubt = doubt or row["unknown"]
-            _occupy(slave, app)
-            tasks.append({"slaveId": slave["id"], "host": slave["host"]})
-        return f"unknown whether it fits: {doubt}" if doubt else FITS
 
-    def _release(self, app: App, task: Task) -> None:
-        for slave in (slave for slave in self._slaves or () if slave["host"] == task["host"]):
-            slave.update(free_after(slave, app, -1))
-            slave["ports_free"] = str(PortRanges.of_mesos(slave["ports_free"]) | PortRanges.of(task.get("ports") or ()))
-
-
-def _occupy(slave: Slave, app: App) -> None:
-    slave.update(free_after(slave, app, 1))
-    free = PortRanges.of_mesos(slave["ports_free"])
-    for port in sorted(host_ports(app), reverse=True):  # fixed ports first; 0 is any port
-        free -= PortRanges.of([port or next(iter(free))])
-    slave["ports_free"] = str(free)
-
-
-def _lacks(rows: Sequence[dict[str, Any]]) -> str:
-    return first([f"{row['host']}: {row['lacks']}" for row in rows], 3) or "no slave is registered"
+def _lacks(placement: AppPlacement) -> str:
+    return first([f"{fit.slave.hostname}: {fit.reason}" for fit in placement.slaves], 3) or "no slave is registered"

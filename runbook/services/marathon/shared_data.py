@@ -10,7 +10,6 @@ Sources: Marathon's documentation, 'Constraints' and 'Pods'.
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -18,15 +17,13 @@ from functools import cached_property
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, is_host_access
 from runbook.services.marathon.app_data import AppTransition, SharedVolume
-from runbook.services.marathon.apps import DEFINITION, App, app_id, app_of, without_ended
+from runbook.services.marathon.apps import App, app_id, app_of
+from runbook.services.marathon.constraints import Constraint
 from runbook.services.marathon.fit import registered_hostname
 from runbook.services.marathon.listing import AppListing
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
-
-_Constraint = tuple[str, str, str]
-"""Field, operator and value."""
-_PLAIN_NAMES = re.compile(r"(?:[\w|-]|\\?\.)+")
 
 
 @dataclass(frozen=True)
@@ -39,7 +36,7 @@ class _Writer:
 
     name: str
     volume: DataVolume | None
-    constraints: Sequence[_Constraint]
+    constraints: Sequence[Constraint]
     runs: bool = False
     is_slave_named: bool = True
 
@@ -67,26 +64,26 @@ class DataWriters:
         """
         if transition.desired is None or not transition.starts:
             return transition
-        name, constraints = transition.current["id"], _constraints(transition.desired)
-        volumes = [volume for volume in data_volumes(transition.desired) if not volume.is_per_task]
+        name, desired = transition.current["id"], MarathonApp.of(transition.desired)
+        volumes = [volume for volume in desired.volumes if not volume.is_per_task]
         shared = set()
         for volume in volumes:
             if is_host_access(volume.name):
                 continue
             for other in [*self._writers, *self._declared_mysql(volume)]:
-                if other.name != name and self._meets(volume, constraints, other):
+                if other.name != name and self._meets(volume, desired.constraints, other):
                     if transition.adds_writer(volume):
                         self._refuse_mysql(name, volume, other)
                     shared.add(SharedVolume(other.name, str(other.volume or "unknown volumes"), volume))
         return replace(transition, shared=tuple(sorted(shared)))
 
-    def _meets(self, volume: DataVolume, constraints: Sequence[_Constraint], other: _Writer) -> bool:
+    def _meets(self, volume: DataVolume, constraints: Sequence[Constraint], other: _Writer) -> bool:
         if other.volume and (is_host_access(other.volume.name) or not _overlap(volume, other.volume)):
             return False
         if not volume.is_per_host or volume.driver:  # it may be the same data on every host
             return True
         if not other.is_slave_named:
-            constraints = [rule for rule in constraints if _listed_values(rule)]
+            constraints = [rule for rule in constraints if rule.listed_values]
         return _can_all_hold([*constraints, *other.constraints], self._names)
 
     def _refuse_mysql(self, name: str, volume: DataVolume, other: _Writer) -> None:
@@ -120,8 +117,8 @@ class DataWriters:
             raise StepFailed(
                 f"could not list the other apps that may use its data: {error.message}", error.hint or "run it again"
             ) from error
-        for app in self._planned:
-            writers += [_Writer(app["id"], volume, _constraints(app)) for volume in data_volumes(app)]
+        for app in map(MarathonApp.of, self._planned):
+            writers += [_Writer(app.id, volume, app.constraints) for volume in app.volumes]
         return writers
 
     def _declared_mysql(self, volume: DataVolume) -> Iterator[_Writer]:
@@ -134,17 +131,19 @@ class DataWriters:
 
 
 def _listed(listing: AppListing) -> Iterator[_Writer]:
-    for app in map(listing.with_task_definitions, listing.apps()):
-        for volume in data_volumes(app):
-            yield _Writer(app["id"], volume, _constraints(app), runs=bool(app["instances"]))
-        for task in without_ended(app["tasks"]):
-            definition = task.get(DEFINITION, app)
-            used: Sequence[DataVolume | None] = data_volumes(definition) if definition else [None]
-            of_attributes = [rule for rule in _constraints(definition or {}) if rule[0] != "hostname"]
-            yield from (_Writer(app["id"], volume, _on(task["host"]) + of_attributes, runs=True) for volume in used)
+    for listed in listing.apps():
+        app = MarathonApp.of(listing.with_task_definitions(listed))
+        yield from (_Writer(app.id, volume, app.constraints, runs=bool(app.instances)) for volume in app.volumes)
+        for task in (task for task in app.tasks if task.may_run):
+            if task.is_unknown:
+                yield _Writer(app.id, None, _on(task.host), runs=True)
+                continue
+            definition = task.definition or app
+            rules = _on(task.host) + [rule for rule in definition.constraints if rule.attribute != "hostname"]
+            yield from (_Writer(app.id, volume, rules, runs=True) for volume in definition.volumes)
     for pod in listing.pods():
         runs = bool((pod.get("scaling") or {}).get("instances", 1))
-        yield from (_Writer(f"pod {pod['id']}", volume, _constraints(pod), runs) for volume in data_volumes(pod))
+        yield from (_Writer(f"pod {pod['id']}", volume, _of_pod(pod), runs) for volume in data_volumes(pod))
 
 
 def _overlap(volume: DataVolume, other: DataVolume) -> bool:
@@ -161,49 +160,30 @@ def _contains(outer: DataVolume, inner: DataVolume) -> bool:
 # constraints
 
 
-def _on(host: str) -> list[_Constraint]:
-    return [("hostname", "CLUSTER", host)]
+def _on(host: str) -> list[Constraint]:
+    return [Constraint("hostname", "CLUSTER", host)]
 
 
-def _constraints(definition: App) -> list[_Constraint]:
-    """Return those constraints of an app or a pod that have a value."""
-    placement = (definition.get("scheduling") or {}).get("placement") or {}
-    of_pod = [[rule["fieldName"], rule["operator"], rule.get("value")] for rule in placement.get("constraints") or ()]
-    rules = [rule for rule in definition.get("constraints") or of_pod if len(rule) == 3 and rule[2]]
-    return [(field.replace("@hostname", "hostname"), operator, str(value)) for field, operator, value in rules]
+def _of_pod(pod: App) -> list[Constraint]:
+    rules = ((pod.get("scheduling") or {}).get("placement") or {}).get("constraints") or ()
+    return [Constraint(rule["fieldName"], rule["operator"], str(rule.get("value") or "")) for rule in rules]
 
 
-def _can_all_hold(constraints: Sequence[_Constraint], names: Mapping[str, str]) -> bool:
+def _can_all_hold(constraints: Sequence[Constraint], names: Mapping[str, str]) -> bool:
     """Return False only if one constraint lists the values that it allows, and the others exclude each of them."""
     for constraint in constraints:
-        rules = [rule for rule in constraints if rule[0] == constraint[0]]
-        values = _listed_values(constraint)
+        rules = [rule for rule in constraints if rule.attribute == constraint.attribute and rule.value]
+        values = constraint.listed_values
         if values and not any(all(_allows(rule, value, names) for rule in rules) for value in values):
             return False
     return True
 
 
-def _listed_values(constraint: _Constraint) -> list[str]:
-    """Return all values that a constraint allows; none if it does not list them."""
-    _, operator, value = constraint
-    if operator in ("CLUSTER", "IS"):
-        return [value]
-    is_wildcard = re.search(r"(?<!\\)\.(?![\w-])", value)  # `node.`, unlike the dots inside a name
-    if operator == "LIKE" and _PLAIN_NAMES.fullmatch(value) and not is_wildcard:
-        return value.replace("\\", "").split("|")
-    return []
-
-
-def _allows(constraint: _Constraint, candidate: str, names: Mapping[str, str]) -> bool:
-    field, operator, pattern = constraint
-    if values := _listed_values(constraint):
-        if candidate in values or field != "hostname":
+def _allows(constraint: Constraint, candidate: str, names: Mapping[str, str]) -> bool:
+    if values := constraint.listed_values:
+        if candidate in values or constraint.attribute != "hostname":
             return candidate in values
         host, allowed = names.get(candidate), {names.get(value) for value in values}
         return host is None or None in allowed or host in allowed  # a name that nothing explains may mean any host
-    if operator not in ("LIKE", "UNLIKE"):
-        return True
-    try:
-        return bool(re.fullmatch(pattern, candidate)) == (operator == "LIKE")
-    except re.error:  # only Java can read it
-        return True
+    attributes = {constraint.attribute: candidate}
+    return bool(constraint.doubt(attributes)) or not constraint.violation(attributes)

@@ -7,7 +7,6 @@ As in `mesos.tables`, text is `string`, amounts are `float64` (CPUs, MB), counts
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from datetime import datetime
 from typing import Any
 
 import pandas as pd
@@ -15,9 +14,10 @@ import pandas as pd
 from runbook.errors import NotFound
 from runbook.secrets import mask, mask_data
 from runbook.services.common.typed_table import TIME, Schema, typed_table
-from runbook.services.marathon.apps import LIVE, image_of
 from runbook.services.marathon.apps import is_instance as is_instance
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.model import seconds as seconds
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 
@@ -51,18 +51,18 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
     """Return a row for each app of Marathon's API, with its instances, resources and last task failure (`APPS`)."""
     rows = [
         {
-            "app": app["id"],
-            "instances": app.get("instances"),
-            "running": app.get("tasksRunning"),
-            "healthy": app.get("tasksHealthy") if app.get("healthChecks") else None,
-            "cpus": app.get("cpus"),
-            "mem": app.get("mem"),
-            "image": image_of(app) or None,
-            "cmd": mask_data(app.get("cmd")),
-            "deployment": ", ".join(deployment["id"] for deployment in app.get("deployments", ())) or None,
-            "last_failure": _failure(app.get("lastTaskFailure")),
+            "app": app.id,
+            "instances": app.instances,
+            "running": app.raw.get("tasksRunning"),
+            "healthy": app.raw.get("tasksHealthy") if app.health_checks else None,
+            "cpus": app.resources.cpus,
+            "mem": app.resources.mem,
+            "image": app.image or None,
+            "cmd": mask_data(app.raw.get("cmd")),
+            "deployment": ", ".join(app.deployments) or None,
+            "last_failure": _failure(app.raw.get("lastTaskFailure")),
         }
-        for app in apps
+        for app in map(MarathonApp.of, apps)
     ]
     return typed_table(APPS, {column: [row[column] for row in rows] for column in APPS})
 
@@ -71,14 +71,14 @@ def tasks_table(tasks: Iterable[Task]) -> pd.DataFrame:
     """Return a row for each task, with its host, ports and state (`TASKS`)."""
     rows = [
         {
-            "app": task["appId"],
-            "task": task["id"],
-            "host": task["host"],
-            "ports": ", ".join(map(str, task.get("ports") or ())),
-            "state": task_state(task),
-            "started": seconds(task.get("startedAt")),
+            "app": task.app,
+            "task": task.id,
+            "host": task.host,
+            "ports": ", ".join(map(str, task.ports)),
+            "state": task.state,
+            "started": seconds(task.started_at),
         }
-        for task in tasks
+        for task in map(MarathonTask.of, tasks)
     ]
     return typed_table(TASKS, {column: [row[column] for row in rows] for column in TASKS})
 
@@ -123,29 +123,13 @@ STARTED = frozenset({"running", "healthy", "unhealthy"})
 
 
 def task_state(task: Task) -> str:
-    """Return the state of a task: `staging`, `running`, or, with results of health checks, `healthy` or `unhealthy`.
-
-    These are derived from other fields, because Marathon 1.1 does not report a state. For a task that has ended or was
-    lost, the state that later versions report is returned: `lost`, `unreachable`, ….
-    """
-    if task.get("state", "TASK_RUNNING") not in LIVE:
-        return str(task["state"]).removeprefix("TASK_").lower()
-    if not task.get("startedAt"):
-        return "staging"
-    results = [result for result in task.get("healthCheckResults") or () if result]
-    if not results:
-        return "running"
-    return "healthy" if all(result["alive"] for result in results) else "unhealthy"
+    """Return `MarathonTask.state` of a task."""
+    return MarathonTask.of(task).state
 
 
 def runs(task: Task) -> bool:
     """Whether a task is an instance that has started."""
-    return is_instance(task) and bool(task.get("startedAt"))
-
-
-def seconds(time: str | None) -> float | None:
-    """Convert a time of Marathon's API (ISO 8601) to seconds since 1970; None if there is none."""
-    return datetime.fromisoformat(time).timestamp() if time else None
+    return MarathonTask.of(task).runs
 
 
 def _failure(failure: Mapping[str, Any] | None) -> str | None:

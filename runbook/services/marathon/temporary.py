@@ -23,7 +23,7 @@ from runbook.services.marathon.apps import App
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import AbsentApp, follow
 from runbook.services.marathon.fit import slaves_of
-from runbook.services.marathon.room import DOES_NOT_FIT, Room
+from runbook.services.marathon.room import Room
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.site.app_chapters import GREETING
@@ -56,7 +56,8 @@ def clock(site: Site, image: str) -> App:
     constraints = []
     if len(with_docker) < len(slaves):
         names = host_names(site)
-        hostnames = {host.address for host in slaves} | set(slaves_of(site)["host"])  # a slave may register by a name
+        # A slave may register by a name.
+        hostnames = {host.address for host in slaves} | {slave.hostname for slave in slaves_of(site).slaves}
         allowed = sorted(hostname for hostname in hostnames if names.get(hostname) in with_docker)
         constraints = [["hostname", "LIKE", "|".join(map(re.escape, allowed))]]
     return {
@@ -131,8 +132,8 @@ class TemporaryApp:
             if not self._requested:  # tasks that a killed run has left would prove nothing
                 _remove(marathon, current)
                 current = None
-            fit = Room(lambda: slaves_of(self.site)).take(desired, current, restarts=False)
-            if fit.startswith(DOES_NOT_FIT):
+            fit = Room(lambda: slaves_of(self.site)).deploy(desired, current, restarts=False)
+            if fit.lacks:
                 return CheckOutcome.not_evaluated(f"the temporary app {self.name} {fit}")
             self._requested = True  # before the request: its answer may get lost
             follow(marathon, marathon.put(desired, force=True), slaves=lambda: slaves_of(self.site))

@@ -17,6 +17,7 @@ from typing import Any
 from runbook.errors import AppInvalid
 from runbook.secrets import is_reference, names_of_secrets
 from runbook.services.marathon.apps import App, app_id, as_request, differences, docker_of, minor_version, volumes_of
+from runbook.services.marathon.normal_form import port_definitions, upgrade_strategy
 
 _PROTOCOLS = ("HTTP", "HTTPS", "TCP", "COMMAND")
 _OPERATORS = ("UNIQUE", "CLUSTER", "GROUP_BY", "LIKE", "UNLIKE")
@@ -134,24 +135,17 @@ def _mappings(app: App) -> list[App]:
 
 
 def _bridged(app: App) -> list[App] | None:
-    """Return the port mappings if they are in effect; None if the app has the ports of `_definitions`."""
+    """Return the port mappings if they are in effect; None if the app has the ports of `port_definitions`."""
     return docker_of(app).get("portMappings") if docker_of(app).get("network") == "BRIDGE" else None
 
 
 def _task_ports(app: App) -> list[App]:
     mappings = _bridged(app)
-    return _definitions(app) if mappings is None else mappings
-
-
-def _definitions(app: App) -> list[App]:
-    """Return the ports on the host's network. Without `ipAddress` an app has one by default."""
-    if app.get("portDefinitions") is not None:
-        return list(app["portDefinitions"])
-    return [{"port": port} for port in app.get("ports", [] if "ipAddress" in app else [0])]
+    return port_definitions(app) if mappings is None else mappings
 
 
 def _ports(app: App) -> Iterator[str]:
-    definitions = _definitions(app)
+    definitions = port_definitions(app)
     if definitions and "ipAddress" in app:
         yield "ipAddress: an app cannot have both an address and ports"
     for port in _repeated(definition.get("port") for definition in definitions):
@@ -206,19 +200,11 @@ def _readiness_checks(app: App) -> Iterator[str]:
             yield f"readinessChecks[{number}].httpStatusCodesForReady: must not be empty"
 
 
-def _capacities(app: App) -> tuple[float, float]:
-    """Return minimumHealthCapacity and maximumOverCapacity. Only an explicit `residency` changes their defaults."""
-    strategy = app.get("upgradeStrategy")
-    if strategy is None:
-        return (0.5, 0) if "residency" in app else (1, 1)
-    return strategy.get("minimumHealthCapacity", 1), strategy.get("maximumOverCapacity", 1)
-
-
 def _upgrades(app: App) -> Iterator[str]:
     if app.get("labels", {}).get("MARATHON_SINGLE_INSTANCE_APP") == "true":
         if app.get("instances", 1) > 1:
             yield "instances: MARATHON_SINGLE_INSTANCE_APP allows only 1"
-        if _capacities(app) != (0, 0):
+        if upgrade_strategy(app) != (0, 0):
             yield "upgradeStrategy: MARATHON_SINGLE_INSTANCE_APP needs 0 for both capacities"
     if "residency" in app and not _persistent_volumes(app):
         yield "residency: needs a persistent volume"
@@ -230,7 +216,7 @@ def _persistent_volumes(app: App) -> list[App]:
 
 def _residency(app: App, current: App | None, info: Mapping[str, Any]) -> Iterator[str]:
     """Yield what an app with persistent volumes breaks."""
-    minimum, surplus = _capacities(app)
+    minimum, surplus = upgrade_strategy(app)
     if minimum > 0.5 or surplus:
         yield "upgradeStrategy: a persistent volume needs minimumHealthCapacity 0.5 or less, and maximumOverCapacity 0"
     if app.get("acceptedResourceRoles", ["*"]) != ["*"]:

@@ -21,10 +21,11 @@ from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to, without_ended
+from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to
+from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import fit_table, slaves_of
-from runbook.services.marathon.fit import free_after
+from runbook.services.marathon.fit import slaves_of
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.host_names import host_names
@@ -33,7 +34,6 @@ from runbook.services.mysql.host import DataHost, MySqlContainer, shares
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
 from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.site import MYSQL_DOES_NOT_START, Site
-from runbook.site.ports import PortRanges
 
 T = TypeVar("T")
 
@@ -71,7 +71,7 @@ def _answer(value: T | None, service: str) -> T:
 class Prerequisites:
     """The state of the cluster before a deployment of MySQL.
 
-    `host`: the host with the data; `slaves`: the `slaves_table` of Mesos; `flags`: flags of the slave on that host;
+    `host`: the host with the data; `slaves`: those of Mesos; `flags`: flags of the slave on that host;
     `apps`: Marathon's apps (MySQL's includes its tasks). `slaves`, `flags` and `apps` are None if they could not be
     determined; `errors` explains why. `places`: the initialised directories on all hosts. `hostname`: the name to
     which the app will be tied; by default, the host's address.
@@ -79,7 +79,7 @@ class Prerequisites:
 
     site: Site
     host: DataHost
-    slaves: pd.DataFrame | None = None
+    slaves: ClusterCapacity | None = None
     flags: Mapping[str, str] | None = None
     apps: Sequence[App] | None = None
     errors: tuple[RunbookError, ...] = ()
@@ -183,13 +183,13 @@ class Prerequisites:
         hint = "set mysql.host_port: 0"
         if self.site.mysql.instances > 1:
             return Severity.PROBLEM, f"{port} for {self.site.mysql.instances} instances on one host", hint
-        active = self._own_slave[self._own_slave["active"]]
-        if active.empty:
+        slave = next((slave for slave in self._capacity.slaves if slave.active), None)
+        if slave is None:
             return self._no_slave()
-        offered, free = (PortRanges.of_mesos(active.iloc[0][column]) for column in ("ports", "ports_free"))
+        offered = slave.resources.ports
         if port not in offered:
             return Severity.PROBLEM, f"{port} is not among the ports that the slave offers: {offered}", hint
-        if port not in free and not any(port in (task.get("ports") or ()) for task in self._tasks):
+        if port not in slave.free.ports:
             return Severity.PROBLEM, f"{port} is in use by another task", hint
         return Severity.WARNING, f"{port} is fixed: one instance per host, and Mesos may give it to another task", hint
 
@@ -330,14 +330,14 @@ class Prerequisites:
         return _ok(tag)
 
     def _slave(self) -> _Result:
-        fits = fit_table(self._desired, self._without_own_tasks())
-        if fits.empty:
+        placement = self._capacity.place(self._desired)
+        if not placement.slaves:
             return self._no_slave()
-        if not fits["fits"].any():
+        if not placement.best or placement.best.doubts:
             hint = f"request less, or end other tasks on {self._host_name}: the data ties MySQL to it"
-            return Severity.PROBLEM, "; ".join(filter(None, fits["lacks"])), hint
-        free = fits[fits["fits"]].iloc[0]
-        resources = f"{free['cpus_free']:g} CPUs, {free['mem_free']:g} MB and {free['ports_free']} ports free"
+            return Severity.PROBLEM, "; ".join(fit.reason for fit in placement.slaves), hint
+        free = placement.best.slave.free
+        resources = f"{free.cpus:g} CPUs, {free.mem:g} MB and {len(free.ports)} ports free"
         return _ok(f"{self._host_name} has {resources}")
 
     def _containerizer(self) -> _Result:
@@ -387,26 +387,16 @@ class Prerequisites:
         return _answer(self.flags, f"the slave on {self._host_name}")
 
     @property
-    def _own_slave(self) -> pd.DataFrame:
-        """The rows of `slaves` for the data's host."""
-        slaves = _answer(self.slaves, "Mesos' leader")
-        return slaves[slaves["host"] == tied_to(self._desired)]
+    def _capacity(self) -> ClusterCapacity:
+        """The slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""
+        capacity = _answer(self.slaves, "Mesos' leader").of_host(tied_to(self._desired))
+        if self._deployed:
+            capacity.release(MarathonApp.of(self._deployed))
+        return capacity
 
     def _no_slave(self) -> _Result:
         hint = "start the slave with chapter 3, then run this again"
         return Severity.PROBLEM, f"the slave of {self._host_name} is not registered as {tied_to(self._desired)}", hint
-
-    def _without_own_tasks(self) -> pd.DataFrame:
-        """Return the slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""
-        slaves = self._own_slave.copy()
-        for task in without_ended(self._tasks):
-            for index in slaves.index[slaves["id"] == task.get("slaveId")]:
-                if self._deployed:
-                    for column, amount in free_after(slaves.loc[index].to_dict(), self._deployed, -1).items():
-                        slaves.loc[index, column] = amount
-                ports = PortRanges.of(task.get("ports") or ())
-                slaves.loc[index, "ports_free"] = str(PortRanges.of_mesos(slaves.loc[index, "ports_free"]) | ports)
-        return slaves
 
 
 def _place_of_data(app: App) -> str:

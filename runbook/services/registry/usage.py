@@ -12,8 +12,9 @@ from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.docker.client import daemon_states
-from runbook.services.marathon.apps import DEFINITION, image_of
+from runbook.services.marathon.apps import image_of
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.registry.names import ImageName, is_repository, is_tag
 from runbook.site import Site
 from runbook.wording import first
@@ -74,11 +75,9 @@ def _of_marathon(site: Site) -> Iterator[tuple[str, str]]:
     except ServiceError as error:
         message = f"could not determine which images the apps use: {mask(error.message)}"
         raise StepFailed(message, "run this again when Marathon answers") from error
-    for app in apps:
-        yield f"app {app['id']}", image_of(app)
-        for task in app["tasks"]:
-            if earlier := task.get(DEFINITION):
-                yield f"task {task['id']} of app {app['id']}", image_of(earlier)
+    for app in map(MarathonApp.of, apps):
+        yield f"app {app.id}", app.image
+        yield from ((f"task {task.id} of app {app.id}", task.definition.image) for task in app.tasks if task.definition)
     for pod in pods:
         for container in pod.get("containers") or ():
             yield f"pod {pod['id']}", (container.get("image") or {}).get("id", "")

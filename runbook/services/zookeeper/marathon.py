@@ -19,7 +19,7 @@ from runbook.services.marathon import groups
 from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.deployments import ELECTION, follow
-from runbook.services.marathon.diagnose import fit_table, slaves_of
+from runbook.services.marathon.fit import slaves_of
 from runbook.site import Site
 from runbook.steps import api
 
@@ -169,7 +169,7 @@ class MarathonProbe:
         if self._canary is None:
             # The unique comment forces a new task: one left over from a killed run would prove nothing.
             app = {"id": CANARY, "cmd": f"sleep 3600 # {uuid.uuid4()}", "cpus": 0.01, "mem": 32, "instances": 1}
-            if not fit_table(app, slaves_of(self.site))["fits"].any():
+            if not slaves_of(self.site).place(app).hosts(True):
                 return CheckOutcome.not_evaluated(f"{text}; offers were not tested: no slave has room for a task")
             self._canary = marathon.put(app, force=True)
         tasks = [task for task in marathon.tasks(CANARY) if "version" in task]  # 1.8 lists ended ones without it

@@ -32,6 +32,7 @@ from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.remote.hosts import Hosts
 from runbook.services.common.http.client import Answer
+from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
 
@@ -85,7 +86,7 @@ def test_slaves_in_maintenance_are_draining(status: int, draining: str) -> None:
 
 def test_apps_and_the_reason_why_one_waits() -> None:
     mesos = mesos_of(text(STATE).encode())
-    slaves = readers.slaves_frame(mesos.cluster)
+    slaves = ClusterCapacity(mesos.cluster.slaves)
     app = {"id": "/web", "cpus": 1, "mem": 32}
     assert readers.reason_to_wait(app, [], slaves).startswith("waits for an offer: room on")
     reason = readers.reason_to_wait({**app, "cpus": 64}, [], slaves)

@@ -26,8 +26,8 @@ from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.streams import write_stream
-from runbook.services.marathon.apps import without_ended
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup, BackupWriter
 from runbook.wording import size
@@ -265,7 +265,7 @@ class DataPart(RestorablePart):
         def evaluate() -> CheckOutcome:
             with Marathon.of(self.site) as marathon:
                 apps = [app for name in names if (app := marathon.find(name))]
-            if active := [app["id"] for app in apps if app["instances"] or without_ended(app.get("tasks"))]:
+            if active := [app.id for app in map(MarathonApp.of, apps) if app.instances or app.may_run]:
                 text = f"{', '.join(active)} has a task, or may start one"
                 return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
             mounts = directory.mounts(self.hosts)

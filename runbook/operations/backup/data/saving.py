@@ -11,8 +11,9 @@ from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked
 from runbook.operations.backup.data.directory import AppDirectory, objection_to
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.apps import App, tied_to, without_ended
+from runbook.services.marathon.apps import App, tied_to
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.places import directories_of
 from runbook.store import BackupWriter
@@ -148,4 +149,4 @@ class DataSurvey:
 
 
 def _running(apps: Iterable[App | None]) -> set[str]:
-    return {app["id"] for app in apps if app and without_ended(app.get("tasks"))}
+    return {app["id"] for app in apps if app and MarathonApp.of(app).may_run}

@@ -204,7 +204,7 @@ def bridge(*host_ports: int) -> Json:
         ),
         (
             {"id": "a", "networks": [{"mode": "container"}], "container": {"portMappings": [{"hostPort": None}, {}]}},
-            [0],
+            [],  # only a bridge gets a default hostPort (AppNormalization.scala of 1.8.222)
         ),
     ],
 )

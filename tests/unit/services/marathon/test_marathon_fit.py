@@ -8,10 +8,11 @@ from typing import Any, cast
 import pandas as pd
 import pytest
 
-from runbook.board.readers import reason_to_wait, slaves_frame
+from runbook.board.readers import reason_to_wait
+from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain
-from runbook.services.marathon.fit import fit_table, seen_by
+from runbook.services.marathon.fit import as_capacity, fit_table
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import slaves_table
 
@@ -21,18 +22,18 @@ HALF = {"cpus": 2.0, "mem": 2048.0, "ports": "[8401-8500]"}
 APP = {"id": "/web", "cpus": 1, "mem": 16}
 
 
-def slaves(*fields: Json, role: str | None = None, version: str = "1.8.222") -> pd.DataFrame:
+def slaves(*fields: Json, role: str | None = None, version: str = "1.8.222") -> ClusterCapacity:
     """Return slaves with these fields as a Marathon of `role` sees them. With an empty role, Marathon is not asked."""
     entries = [
         {"id": f"S{number}", "hostname": f"node{number}", "active": True, "resources": ALL} | own
         for number, own in enumerate(fields)
     ]
-    table = slaves_table({"slaves": entries, "frameworks": []})
+    table = as_capacity(slaves_table({"slaves": entries, "frameworks": []}))
     marathon = SimpleNamespace(info=lambda: {"version": version, "marathon_config": {"mesos_role": role}})
-    return table if role == "" else seen_by(cast(Marathon, marathon), table)
+    return table if role == "" else table.seen_by(cast(Marathon, marathon))
 
 
-def fits(app: Json, table: pd.DataFrame, *tasks: Json) -> list[bool | None]:
+def fits(app: Json, table: ClusterCapacity, *tasks: Json) -> list[bool | None]:
     return [None if pd.isna(fit) else bool(fit) for fit in fit_table(APP | app, table, tasks)["fits"]]
 
 
@@ -81,7 +82,7 @@ def test_the_board_keeps_the_reservations_of_a_slave() -> None:
     entry = {"id": "S0", "hostname": "node0", "resources": ALL, "reserved_resources": {"public": ALL}}
     cluster = ClusterState.of({"slaves": [entry]})
     assert list(cluster.slaves[0].reserved_resources) == ["public"]
-    table = slaves_frame(cluster)
+    table = ClusterCapacity(cluster.slaves)
     assert reason_to_wait(APP | {"acceptedResourceRoles": ["*"]}, (), table) == "none of 1 slave has room: roles on 1"
 
 

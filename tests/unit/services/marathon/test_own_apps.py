@@ -40,6 +40,7 @@ from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon import temporary
 from runbook.services.marathon.apps import body_of, differences, update_of
 from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.fit import as_capacity
 from runbook.services.marathon.room import Room
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.chapter import MySql
@@ -123,7 +124,7 @@ def in_rollout(monkeypatch: pytest.MonkeyPatch, notebook: str) -> None:
 def test_the_temporary_container_is_kept_on_docker_by_the_names_of_slaves(monkeypatch: pytest.MonkeyPatch) -> None:
     text = parameters(5).replace("hosts: [", "hosts: [{name: node2, address: 127.0.0.2, roles: [mesos_slave]}, ")
     site = Site.parse(text.replace("slave: {", "slave: {containerizers: mesos, "), Path("site.yml"))
-    monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(100, 100))
+    monkeypatch.setattr(temporary, "slaves_of", lambda site: as_capacity(slaves(100, 100)))
     monkeypatch.setattr(temporary, "host_names", lambda site: {"node1": "node1", "node2": "node2", **site.names})
     assert temporary.clock(site, "x:1")["constraints"] == [["hostname", "LIKE", r"127\.0\.0\.1|node1"]]
 

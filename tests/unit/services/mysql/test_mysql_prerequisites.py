@@ -14,6 +14,7 @@ from mysql_site import CONTAINER, site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable
 from runbook.findings import Severity
+from runbook.services.marathon.fit import as_capacity
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.host import DataHost, MySqlContainer
 from runbook.services.mysql.places import DataPlace, DataPlaces
@@ -51,7 +52,8 @@ def with_mysql(**fields: Any) -> Site:
 
 def before(**fields: Any) -> Prerequisites:
     """The cluster before the first deployment, with every prerequisite met."""
-    return replace(Prerequisites(SITE, EMPTY, slaves(), FLAGS, ()), **fields)
+    table = fields.pop("slaves", slaves())
+    return replace(Prerequisites(SITE, EMPTY, None if table is None else as_capacity(table), FLAGS, ()), **fields)
 
 
 def deployed(**fields: Any) -> Prerequisites:

@@ -16,6 +16,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Verdict
 from runbook.services.marathon.checks import MarathonFramework
+from runbook.services.marathon.fit import as_capacity
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.zookeeper import marathon as zookeeper_marathon
 from runbook.services.zookeeper.marathon import (
@@ -36,7 +37,7 @@ class Mesos:
         self.outcome = CheckOutcome(True, "F is active at m:5050, with 1 task")
         monkeypatch.setattr(MarathonFramework, "ask", lambda site: self)
         self.slaves = slaves_table(payload("nine-chapters/leader_state.json"))
-        monkeypatch.setattr(zookeeper_marathon, "slaves_of", lambda site: self.slaves)
+        monkeypatch.setattr(zookeeper_marathon, "slaves_of", lambda site: as_capacity(self.slaves))
         monkeypatch.setattr(zookeeper_marathon, "PATIENCE", 0.0)
 
     def registered(self) -> CheckOutcome:
