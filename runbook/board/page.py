@@ -31,6 +31,7 @@ from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import button, row, set_visible
 from runbook.remote.modes import Mode
+from runbook.services.marathon.model import MarathonApp
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 from runbook.views.topology import topology
@@ -228,11 +229,8 @@ class BoardPage:
 
     def _paint_marathon(self, data: MarathonState) -> None:
         now = time.time()
-        self._samples.extend(
-            (now, app["id"], app.get("tasksRunning", 0), app["instances"])
-            for app in data.apps
-            if app.get("deployments")
-        )
+        apps = map(MarathonApp.of, data.apps)
+        self._samples.extend((now, app.id, app.running, app.instances) for app in apps if app.deployments)
         self.apps.fill(rows.app_rows(data))
         self.deployments.fill(rows.deployment_rows(data))
         with self._lock:

@@ -16,8 +16,8 @@ from runbook.board.table import Column, Row, Share
 from runbook.secrets import mask
 from runbook.services.marathon import completeness
 from runbook.services.marathon.apps import app_of_task
-from runbook.services.marathon.model import AnyApp, MarathonApp
-from runbook.services.marathon.tables import task_place, task_state
+from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
+from runbook.services.marathon.tables import task_place
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
 from runbook.wording import megabytes, number, size
@@ -181,8 +181,8 @@ def instance_columns(labels: Labels) -> Sequence[Column]:
 def instance_rows(tasks: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Sequence[Row]:
     """Return a row for each task of one app, with its health."""
     return [
-        (task["id"], task["id"], task_place(task, names), task_state(task), _iso(task.get("startedAt")))
-        for task in tasks
+        (task.id, task.id, task_place(task, names), task.state, _iso(task.started_at))
+        for task in map(MarathonTask.of, tasks)
     ]
 
 

@@ -15,6 +15,7 @@ from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.checks import views_of
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.completeness import app_state
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.election import MasterView, judge_masters, read_election
 from runbook.services.mesos.host_names import host_names
@@ -248,14 +249,14 @@ def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ())
     an app that was scaled below its number lacks tasks, and one that was suspended is down.
     """
     least = {app_id(key): count for key, count in declared.items()} if isinstance(declared, Mapping) else {}
-    apps = [{**app, "instances": max(app["instances"], least.get(app["id"], 0))} for app in apps]
+    listed = [replace(app, instances=max(app.instances, least.get(app.id, 0))) for app in map(MarathonApp.of, apps)]
 
-    def state(app: Mapping[str, Any]) -> str:
-        word = app_state(dict(app))
-        return f"{app['tasksRunning']} of {app['instances']} tasks" if word == "waiting" else word
+    def state(app: MarathonApp) -> str:
+        word = app_state(app)
+        return f"{app.running} of {app.instances} tasks" if word == "waiting" else word
 
-    states = {app_id(key): "missing" for key in declared} | {app["id"]: state(app) for app in apps}
-    running, wanted = (sum(app[name] for app in apps) for name in ("tasksRunning", "instances"))
+    states = {app_id(key): "missing" for key in declared} | {app.id: state(app) for app in listed}
+    running, wanted = sum(app.running for app in listed), sum(app.instances for app in listed)
     summary = f"{plural(len(apps), 'app')}, {running} of {plural(wanted, 'task')}"
     works = {"down", "missing"}.isdisjoint(states.values())
     return _judged("apps", summary, states, ("running", "suspended"), works=works)

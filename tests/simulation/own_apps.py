@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.services.marathon import apps, completeness
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.shared_data import DataWriters
 
 from .model import NEVER_STARTS
@@ -24,5 +24,4 @@ def judged_alone(patch: pytest.MonkeyPatch) -> None:
 
 
 def any_task_counts(patch: pytest.MonkeyPatch) -> None:
-    for module in (apps, completeness):
-        patch.setattr(module, "outdated_tasks", lambda app: [])
+    patch.setattr(MarathonApp, "outdated", [])

@@ -27,7 +27,8 @@ from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, Daem
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited
 from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.tables import Task, runs, task_state
+from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.tables import Task, task_state
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
@@ -73,13 +74,11 @@ class MarathonTasks:
     def read(cls, apps: list[dict[str, Any]], tasks: list[dict[str, Any]]) -> MarathonTasks:
         """Select the tasks that run in Docker containers from Marathon's answers."""
         docker = {app["id"] for app in apps if docker_of(app)}
-        running = [task for task in tasks if task["appId"] in docker and runs(task)]
-        at = {
-            host: frozenset(task["id"] for task in running if task["host"] == host)
-            for host in {task["host"] for task in running}
-        }
+        running = [task for task in map(MarathonTask.of, tasks) if task.app in docker and task.runs]
+        hosts = {task.host for task in running}
+        at = {host: frozenset(task.id for task in running if task.host == host) for host in hosts}
         instances = {app["id"]: app["instances"] for app in apps if app["id"] in docker and "instances" in app}
-        return cls(at, Counter(task["appId"] for task in running), instances=instances)
+        return cls(at, Counter(task.app for task in running), instances=instances)
 
     def lacking(self, expected: Mapping[str, int]) -> str:
         """Describe the apps that run fewer tasks than `expected`, unless they were scaled down; empty if none does."""

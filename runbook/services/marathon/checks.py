@@ -40,10 +40,10 @@ from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.restore_guard import UNFINISHED as UNFINISHED
 from runbook.services.marathon.steps import place_of
 from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.client import State
 from runbook.services.mesos.election import address_of
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.tables import frameworks_table, tasks_table
+from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 from runbook.wording import plural
@@ -355,7 +355,7 @@ class MarathonFramework:
 
     name: str
     id: str | None
-    state: State
+    state: ClusterState
     settings: tuple[str, ...] = ()
     """Settings of the leader that differ from the parameters."""
 
@@ -365,15 +365,19 @@ class MarathonFramework:
         with Marathon.of(site) as marathon, masters_of(site) as masters:
             info = marathon.info()
             name, settings = str(info.get("name") or "marathon"), tuple(other_settings(site, info))
-            return cls(name, info.get("frameworkId"), masters.state(), settings)
+            return cls(name, info.get("frameworkId"), masters.cluster(), settings)
 
     def registered(self) -> CheckOutcome:
         """4.2: the leading master lists the framework with this id as active."""
         frame = self._frame()
         if findings := list(self._findings()):
             return _outcome(findings, frame)
-        tasks = plural(int(frame.loc[frame["id"] == self.id, "tasks"].iloc[0]), "task")
-        return CheckOutcome(True, f"{self.id} is active at {address_of(self.state['leader'])}, with {tasks}", frame)
+        leader, tasks = address_of(self.state.leader or ""), plural(len(self._tasks), "task")
+        return CheckOutcome(True, f"{self.id} is active at {leader}, with {tasks}", frame)
+
+    @property
+    def _tasks(self) -> list[str]:
+        return [task.id for task in self.state.live_tasks if task.framework_id == self.id]
 
     def _findings(self) -> Iterator[Finding]:
         loopback = (
@@ -382,21 +386,19 @@ class MarathonFramework:
         for setting in self.settings:
             hint = "run section 4.2 again, which restarts the instance; if it was started by hand, find it with `ps`"
             yield Finding("", "a setting of the leader differs from the parameters", setting, hint)
-        entry = next((item for item in self.state["frameworks"] if item["id"] == self.id), None)
+        entry = self.state.framework(self.id)
         if self.id is None:
             yield Finding("", "Marathon has no framework id", "Mesos has not registered it yet", loopback)
-        elif self.id in {item["id"] for item in self.state.get("completed_frameworks", ())}:
-            tasks = tasks_table(self.state)
-            orphans = tasks.loc[(tasks["framework_id"] == self.id) & tasks["live"], "id"]
-            evidence = self.id + (f"; its tasks that still run: {', '.join(orphans)}" if len(orphans) else "")
+        elif self.id in {framework.id for framework in self.state.completed_frameworks}:
+            evidence = self.id + (f"; its tasks that still run: {', '.join(self._tasks)}" if self._tasks else "")
             yield Finding("", "Mesos removed the framework", evidence, NEW_FRAMEWORK_ID)
         elif entry is None:
             yield Finding("", "the framework is not registered in Mesos", self.id, loopback)
-        elif not entry["active"]:
-            evidence = f"{self.id} at {entry.get('pid') or entry.get('hostname')}"
+        elif not entry.active:
+            evidence = f"{self.id} at {entry.pid or entry.hostname}"
             yield Finding("", "the framework is not connected", evidence, loopback)
-        elif address_of(entry.get("pid") or "").startswith("127."):
-            yield Finding("", "the framework announces a loopback address", entry["pid"], loopback)
+        elif address_of(entry.pid).startswith("127."):
+            yield Finding("", "the framework announces a loopback address", entry.pid, loopback)
 
     def _frame(self) -> pd.DataFrame:
         """Return the frameworks of this name or id."""

@@ -14,8 +14,6 @@ from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.apps import App
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.maintenance import is_connected
-from runbook.services.mesos.tables import listed_tasks
 from runbook.site import Site
 
 
@@ -33,14 +31,12 @@ def health_in_mesos(site: Site) -> dict[str, bool]:
     """
     try:
         with masters_of(site) as masters:
-            state = masters.state()
+            state = masters.cluster()
     except (SecretError, ServiceError):
         return {}
-    disconnected = {slave["id"] for slave in state.get("slaves", ()) if not is_connected(slave)}
-    tasks = (task for _, task in listed_tasks(state) if task["slave_id"] not in disconnected)
-    running = (task for task in tasks if task["state"] == "TASK_RUNNING")
-    last = {task["id"]: task["statuses"][-1] for task in running if task.get("statuses")}
-    return {name: status["healthy"] for name, status in last.items() if "healthy" in status}
+    disconnected = {slave.id for slave in state.slaves if not slave.is_connected}
+    running = (task for task in state.all_tasks if task.state == "TASK_RUNNING" and task.slave_id not in disconnected)
+    return {task.id: task.healthy for task in running if task.healthy is not None}
 
 
 def with_results(app: App, health: Mapping[str, bool]) -> App:

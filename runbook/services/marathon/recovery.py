@@ -33,11 +33,11 @@ from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask
 from runbook.services.marathon.app_data import AppTransition, guarded
 from runbook.services.marathon.apps import App, app_id, app_of_task, docker_of
-from runbook.services.marathon.tables import Task, is_instance, runs, seconds, task_place, task_state
+from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
+from runbook.services.marathon.tables import Task, task_place
 from runbook.services.mesos.checks import Registrations
-from runbook.services.mesos.client import State
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.tables import TERMINAL
+from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -73,7 +73,7 @@ class CrashDrill:
         `names` maps the addresses of hosts to their names. Raises StepFailed if the app does not run a command directly
         on its host, or if the task's host does not belong to the site.
         """
-        running = [task for task in app["tasks"] if runs(task)]
+        running = [task for task in app["tasks"] if MarathonTask.of(task).runs]
         if not running:
             return None
         task = max(running, key=lambda task: (str(task["startedAt"]), task["id"]))
@@ -131,9 +131,9 @@ class CrashDrill:
         `app` is the app with its tasks as they are now, `pid` the process id that `kill` returned.
         """
         crashed = self.task["id"]
-        before, after = ({task["id"]: task for task in tasks} for tasks in (self.app["tasks"], app["tasks"]))
+        before, after = ({task.id: task for task in MarathonApp.of(listed).tasks} for listed in (self.app, app))
         new = [task for name, task in after.items() if name not in before]
-        desired, running = (sum(map(runs, tasks.values())) for tasks in (before, after))
+        desired, running = (sum(task.runs for task in tasks.values()) for tasks in (before, after))
         parts = [f"process {pid} of {crashed} on {self.host} was killed"]
         failure = app.get("lastTaskFailure") or {}
         if crashed in after:
@@ -141,16 +141,16 @@ class CrashDrill:
         elif failure.get("taskId") == crashed:
             parts.append(f"it ended ({failure['state']}: {mask(str(failure.get('message')))})")
         if new:
-            places = (f"{task['id']} on {task_place(task, self.names)}" for task in new)
+            places = (f"{task.id} on {task_place(task, self.names)}" for task in new)
             parts.append(f"Marathon started {', '.join(places)}")
         parts.append(f"{running} of {desired} running")
-        holds = crashed not in after and bool(new) and all(map(runs, new)) and running >= desired
+        holds = crashed not in after and bool(new) and all(task.runs for task in new) and running >= desired
         rows = [
             (
                 name,
                 task_place(task, self.names),
-                task_state(before[name]) if name in before else "",
-                task_state(after[name]) if name in after else "✗ crashed" if name == crashed else "– gone",
+                before[name].state if name in before else "",
+                after[name].state if name in after else "✗ crashed" if name == crashed else "– gone",
             )
             for name, task in (before | after).items()
         ]
@@ -197,7 +197,7 @@ class LostTask:
     host: str
     at: float | None = None
     """When the task was lost, in seconds since 1970; None while it is still listed as running."""
-    replacement: Task | None = None
+    replacement: MarathonTask | None = None
 
 
 @dataclass(frozen=True)
@@ -222,22 +222,22 @@ class HostLosses:
 
         `silent`: hosts that do not answer over SSH.
         """
-        assert registrations.state is not None
+        assert registrations.cluster is not None
         lost = {}
         for host in registrations.addresses:
-            slave = registrations.entries.get(host)
+            slave = registrations.slaves.get(host)
             if slave is None:
                 lost[host] = "its slave is not registered with Mesos' leader"
-            elif not slave["active"]:
-                lost[host] = f"its slave {slave['id']} does not answer: Mesos removes it after 75 s"
+            elif not slave.active:
+                lost[host] = f"its slave {slave.id} does not answer: Mesos removes it after 75 s"
             elif host in silent:
                 lost[host] = "it does not answer over SSH, though its slave is still registered"
         names = {address.rpartition(":")[0]: host for host, address in registrations.addresses.items()} | site.names
-        tasks = list(tasks)
-        spelled = host_names(site, registrations.state)
-        names |= {task["host"]: spelled[task["host"]] for task in tasks if task["host"] in spelled}
-        losses = _lost_tasks(registrations.state, names, list(apps), tasks, lost)
-        return cls(lost, tuple(_with_replacements(losses, tasks)), names)
+        listed = list(map(MarathonTask.of, tasks))
+        spelled = host_names(site, registrations.cluster)
+        names |= {task.host: spelled[task.host] for task in listed if task.host in spelled}
+        losses = _lost_tasks(registrations.cluster, names, list(apps), listed, lost)
+        return cls(lost, tuple(_with_replacements(losses, listed)), names)
 
     def outcome(self) -> CheckOutcome:
         """4.3: every host that runs tasks is available; otherwise the table shows where its tasks run now."""
@@ -263,22 +263,22 @@ class HostLosses:
         rows = []
         for task in self.tasks:
             since = "" if task.at is None else f"{datetime.fromtimestamp(task.at, UTC):%Y-%m-%d %H:%M:%S}"
-            replacement = task.replacement["id"] if task.replacement else ""
+            replacement = task.replacement.id if task.replacement else ""
             rows.append((task.app, task.id, task.host, since, self._place(task), replacement))
         return pd.DataFrame(rows, columns=["app", "task", "was on", "since (UTC)", "is on", "task there"])
 
     def _place(self, task: LostTask) -> str:
         if task.replacement is not None:
-            return f"{task_place(task.replacement, self.names)} ({task_state(task.replacement)})"
+            return f"{task_place(task.replacement, self.names)} ({task.replacement.state})"
         return "– still listed there" if task.at is None else "– not replaced yet"
 
 
 def _lost_tasks(
-    state: State, names: Mapping[str, str], apps: list[App], tasks: list[Task], lost: Mapping[str, str]
+    state: ClusterState, names: Mapping[str, str], apps: list[App], tasks: list[MarathonTask], lost: Mapping[str, str]
 ) -> list[LostTask]:
     """Return the tasks of lost hosts, in the order of their loss: from Mesos' state, the last failures of apps, and
     Marathon's tasks."""
-    slaves = {slave["id"]: names.get(slave["hostname"], slave["hostname"]) for slave in state["slaves"]}
+    slaves = {slave.id: names.get(slave.hostname, slave.hostname) for slave in state.slaves}
     failures = [
         {**failure, "host": names.get(failure["host"], failure["host"])}
         for app in apps
@@ -286,60 +286,43 @@ def _lost_tasks(
     ]
     places = {failure["slaveId"]: failure["host"] for failure in failures if failure.get("slaveId")}
     losses: dict[str, LostTask] = {}
-    for task in _tasks_in(state):
-        gone, live = task["state"] in GONE, task["state"] not in TERMINAL
-        app = app_of_task(task["id"])
-        if app is None or not (gone or live):
+    for task in (task for framework in state.frameworks for task in framework.all_tasks):
+        gone, app = task.state in GONE, app_of_task(task.id)
+        if app is None or not (gone or task.is_live):
             continue
-        host = slaves.get(task["slave_id"]) or _host_by_address(task, names) or places.get(task["slave_id"])
+        reported = next((names[address] for address in task.addresses if address in names), None)
+        host = slaves.get(task.slave_id) or reported or places.get(task.slave_id)
         if host is None and gone and len(lost) == 1:
             (host,) = lost  # the only slave that Mesos can have forgotten
         if host is not None and host in lost:
-            at = max((float(status["timestamp"]) for status in task.get("statuses") or ()), default=0.0)
-            losses[task["id"]] = LostTask(app, task["id"], host, at if gone else None)
+            losses[task.id] = LostTask(app, task.id, host, (task.ended or 0.0) if gone else None)
     for failure in failures:
         if failure["state"] in GONE and failure["host"] in lost:
             lost_at = seconds(failure["timestamp"])
             losses.setdefault(
                 failure["taskId"], LostTask(failure["appId"], failure["taskId"], failure["host"], lost_at)
             )
-    for task in tasks:  # a newly elected master does not list them until the slave returns
-        host = names.get(task["host"], task["host"])
+    for listed in tasks:  # a newly elected master does not list them until the slave returns
+        host = names.get(listed.host, listed.host)
         if host in lost:
-            losses.setdefault(task["id"], LostTask(task["appId"], task["id"], host))
+            losses.setdefault(listed.id, LostTask(listed.app, listed.id, host))
     return sorted(losses.values(), key=lambda task: task.at or float("inf"))
 
 
-def _tasks_in(state: State) -> Iterator[Task]:
-    for framework in state["frameworks"]:
-        for kind in ("tasks", "unreachable_tasks", "completed_tasks"):
-            yield from framework.get(kind, ())
-
-
-def _host_by_address(task: Task, names: Mapping[str, str]) -> str | None:
-    """Return the host whose IP address the task reported, or None. Tasks on the host's network report that address."""
-    for status in task.get("statuses") or ():
-        for network in (status.get("container_status") or {}).get("network_infos", ()):
-            for address in network.get("ip_addresses", (network,)):
-                if address.get("ip_address") in names:
-                    return names[address["ip_address"]]
-    return None
-
-
-def _with_replacements(lost: Iterable[LostTask], tasks: Iterable[Task]) -> Iterator[LostTask]:
+def _with_replacements(lost: Iterable[LostTask], tasks: Iterable[MarathonTask]) -> Iterator[LostTask]:
     """Yield each lost task with its replacement, if there is one.
 
     The replacement is the app's first task started after the loss, unless that already replaces another lost task.
     """
-    started = sorted(filter(is_instance, tasks), key=lambda task: seconds(task.get("stagedAt")) or 0.0)
+    started = sorted((task for task in tasks if task.is_instance), key=lambda task: seconds(task.staged_at) or 0.0)
     for loss in lost:
         candidates = (
             task
             for task in started
             if loss.at is not None
-            and task["appId"] == loss.app
-            and task["id"] != loss.id
-            and (seconds(task.get("stagedAt")) or 0.0) >= loss.at - SKEW
+            and task.app == loss.app
+            and task.id != loss.id
+            and (seconds(task.staged_at) or 0.0) >= loss.at - SKEW
         )
         replacement = next(candidates, None)
         if replacement is not None:

@@ -14,7 +14,6 @@ import pandas as pd
 from runbook.errors import NotFound
 from runbook.secrets import mask, mask_data
 from runbook.services.common.typed_table import TIME, Schema, typed_table
-from runbook.services.marathon.apps import is_instance as is_instance
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.model import seconds as seconds
@@ -111,25 +110,14 @@ def named_tasks(tasks: Iterable[Task], site: Site) -> pd.DataFrame:
     return tasks_table(with_host_names(sorted(tasks, key=lambda task: task["id"]), site))[["task", "host", "ports"]]
 
 
-def task_place(task: Task, names: Mapping[str, str]) -> str:
+def task_place(task: MarathonTask, names: Mapping[str, str]) -> str:
     """Return `host:port` of a task, with all its ports; `names` maps the addresses of hosts to their names."""
-    return f"{names.get(task['host'], task['host'])}:{', '.join(map(str, task.get('ports') or ()))}"
-
-
-# tasks
-
-STARTED = frozenset({"running", "healthy", "unhealthy"})
-"""The states (`task_state`) of tasks that have started and not ended."""
+    return f"{names.get(task.host, task.host)}:{', '.join(map(str, task.ports))}"
 
 
 def task_state(task: Task) -> str:
     """Return `MarathonTask.state` of a task."""
     return MarathonTask.of(task).state
-
-
-def runs(task: Task) -> bool:
-    """Whether a task is an instance that has started."""
-    return MarathonTask.of(task).runs
 
 
 def _failure(failure: Mapping[str, Any] | None) -> str | None:

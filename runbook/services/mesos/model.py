@@ -192,6 +192,7 @@ class FrameworkRecord(msgspec.Struct, frozen=True):
     unreachable_tasks: list[TaskRecord] = []  # from 1.2 on: those of lost slaves
     completed_tasks: list[TaskRecord] = []
     hostname: str | None = None
+    pid: str = ""
     role: str = "*"
     checkpoint: bool | None = None
     failover_timeout: float | None = None

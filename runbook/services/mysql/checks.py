@@ -24,7 +24,8 @@ from runbook.remote.hosts import Hosts
 from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts
-from runbook.services.marathon.tables import STARTED, Task, placed_tasks, seconds, task_state
+from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.tables import Task, placed_tasks, seconds
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import UNFINISHED
@@ -62,15 +63,16 @@ class Placement:
     def of(cls, site: Site, tasks: Sequence[Task]) -> Placement:
         """Return the place of the newest running task in `tasks` (`placed_tasks`). Raises NotReady if none runs."""
         name = app_id(site.mysql.app)
-        running = [task for task in tasks if task_state(task) in STARTED and task.get("ports")]
+        listed = list(map(MarathonTask.of, tasks))
+        running = [task for task in listed if task.runs and task.ports]
         if not running:
-            others = ", ".join(f"{task['id']} is {task_state(task)}" for task in tasks)
+            others = ", ".join(f"{task.id} is {task.state}" for task in listed)
             raise NotReady(
                 f"no task of {name} runs{others and f': {others}'}", "deploy it (section 6.2), or run the diagnosis"
             )
-        task = max(running, key=lambda task: seconds(task["startedAt"]) or 0.0)
-        address = next((host.address for host in site.hosts if host.name == task["host"]), task["host"])
-        return cls(task["id"], task["host"], address, task["ports"][0], task_state(task))
+        task = max(running, key=lambda task: seconds(task.started_at) or 0.0)
+        address = next((host.address for host in site.hosts if host.name == task.host), task.host)
+        return cls(task.id, task.host, address, task.ports[0], task.state)
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import pandas as pd
 
@@ -226,7 +226,7 @@ class Prerequisites:
 
     def _unknown_containers(self) -> list[MySqlContainer]:
         """Return the containers on the data directory that Marathon did not start, or whose task it no longer lists."""
-        own, known = app_id(self.site.mysql.app), {task["id"] for task in self._tasks}
+        own, known = app_id(self.site.mysql.app), {task.id for task in MarathonApp.of(self._deployed or {}).tasks}
         strangers = [
             container for container in self._data_host.on_directory(self.site.mysql.volume) if container.app != own
         ]
@@ -371,10 +371,6 @@ class Prerequisites:
     def _deployed(self) -> App | None:
         """MySQL's app as deployed in Marathon, or None."""
         return next((app for app in self.apps or () if app["id"] == app_id(self.site.mysql.app)), None)
-
-    @property
-    def _tasks(self) -> list[Any]:
-        return self._deployed.get("tasks", []) if self._deployed else []
 
     # these raise _Unanswered if the service did not answer
 

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from runbook.errors import ServiceError
-from runbook.services.common.host_data import host_data
 from runbook.services.docker.workload import Workload
-from runbook.services.marathon.apps import App, app_id, app_of, image_of, tied_to
+from runbook.services.marathon.apps import App, app_id, app_of, image_of
 from runbook.services.marathon.completeness import is_rolled_out
 from runbook.services.marathon.listing import AppListing
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.mysql.steps import mysql_app, slave_hostname
 from runbook.site import HostParameters, Site
 from runbook.site.app_chapters import own_apps
@@ -38,10 +38,10 @@ class ExpectedTasks:
         if not {"mesos_slave", "docker"} <= set(host.roles):
             return None
         data = {}
-        for app in _earlier_apps(site):
+        for app in map(MarathonApp.of, _earlier_apps(site)):
             # An app that is tied to an unknown name may run anywhere.
-            if app.get("instances", 1) and site.names.get(tied_to(app), host.name) == host.name:
-                data[app_id(app["id"])] = host_data(app)
+            if app.instances and site.names.get(app.tied_to, host.name) == host.name:
+                data[app.id] = app.data
         if not data:
             return None
         return cls(dict(sorted(data.items())), are_due=not due.isdisjoint(data))

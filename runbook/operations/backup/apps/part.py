@@ -40,12 +40,12 @@ from runbook.services.marathon.apps import (
     dependencies_of,
     docker_of,
     field_values,
-    hosts_of,
     without_fields,
 )
 from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.completeness import is_complete, with_known_health
 from runbook.services.marathon.deployments import AbsentApp, DeployedApp
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.own_apps import NAMED, dependency_runs
 from runbook.services.marathon.shared_data import DataWriters
 from runbook.steps.api import SILENT
@@ -94,8 +94,8 @@ class AppDefinitions(RestorablePart):
             groups, pods = marathon.group_dependencies(), marathon.pods()
             version = marathon.info()["version"]
         saved = {
-            app["id"]: {"definition": without_fields(app, STATE), "hosts": hosts_of(app), "ran": is_complete(app)}
-            for app in apps
+            app.id: {"definition": without_fields(app.raw, STATE), "hosts": app.hosts, "ran": is_complete(app)}
+            for app in map(MarathonApp.of, apps)
         }
         writer.add_json(
             ENTRY, {"apps": saved, "groups": groups, "registry": self.site.registry_address, "version": version}

@@ -14,6 +14,7 @@ from runbook.errors import NoLeader, SecretError
 from runbook.services.marathon import command_health
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import app_state
+from runbook.services.mesos.model import ClusterState
 
 PAYLOADS = Path(__file__).parents[3] / "payloads" / "upgrade-to-1.0.4"
 
@@ -27,7 +28,8 @@ def states(monkeypatch: pytest.MonkeyPatch):
     """Returns the states of the recorded app in all three listings, given the function for the master's state."""
 
     def read(state, **fields) -> set[str]:
-        monkeypatch.setattr(command_health, "masters_of", lambda site: nullcontext(SimpleNamespace(state=state)))
+        masters = SimpleNamespace(cluster=lambda: ClusterState.of(state()))
+        monkeypatch.setattr(command_health, "masters_of", lambda site: nullcontext(masters))
         with marathon_site() as (site, fake), Marathon.of(site) as marathon:
             fake.apps["/worker"] = recorded("app-after-election.json")["app"] | fields
             return {app_state(app) for app in (marathon.app("/worker"), *marathon.apps(), *marathon.apps_with_tasks())}

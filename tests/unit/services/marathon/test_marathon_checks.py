@@ -26,6 +26,7 @@ from runbook.services.marathon.checks import (
     other_settings,
 )
 from runbook.services.marathon.client import InstanceView
+from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
 
 Json = dict[str, Any]
@@ -174,7 +175,7 @@ def framework(entry: Json | None = None, *, id: str | None = "F", completed: tup
         "completed_frameworks": list(completed),
         "orphan_tasks": [],
     }
-    return MarathonFramework("marathon", id, state).registered()
+    return MarathonFramework("marathon", id, ClusterState.of(state)).registered()
 
 
 def test_an_active_framework_with_marathon_s_id_is_registered() -> None:
