@@ -39,14 +39,6 @@ Json = Mapping[str, Any]
 SCHEDULE = "/master/maintenance/schedule"
 
 
-def is_connected(slave: Json) -> bool:
-    """Whether an entry in the leader's state can be that of a slave that answers.
-
-    From 1.9 on, DEACTIVATE_AGENT also clears `active` (`Master::deactivate`), so that flag alone does not tell.
-    """
-    return bool(slave["active"] or slave.get("deactivated"))
-
-
 @dataclass(frozen=True)
 class MachineState:
     """The maintenance state of one host, as the leader reports it.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
 from typing import Any
 
 import pytest
@@ -85,6 +86,13 @@ def test_task_with_data_is_interrupted_even_as_a_surplus(volume: Any, fields: di
     model = placement("13", container={"volumes": [volume | {"mode": "RW"}]}, **fields)
     (move,) = model.drain("node3", {"/hello": 1})
     assert (move.effect is MOVES, move.fate_of_data) == (False, fate)
+
+
+def test_a_copy_of_the_forecast_has_an_account_of_its_own() -> None:
+    model = placement("33", mem=500)
+    assert deepcopy(model).drain("node3") == model.drain("node3")
+    foreign = DrainForecast(Registrations.of(ADDRESSES, payload("nine-chapters/leader_state.json")), (), ())
+    assert deepcopy(foreign).drain("node3") == foreign.drain("node3") != []
 
 
 def test_tasks_of_a_lost_slave_end_before_they_are_replaced() -> None:
