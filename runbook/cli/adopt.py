@@ -46,9 +46,10 @@ def adopt(
     """Write the parameter file of an existing cluster.
 
     HOST is the address or alias of any host; the others are found through ZooKeeper, Mesos and Marathon. They are
-    read over SSH, and nothing on them is changed. The table lists what the parameters cannot express, mistakes of the
-    source document in the cluster, and the secrets and files that a rollout needs. Exit status 3 means that `verify`
-    will find differences, 1 that a host did not answer.
+    read over SSH, and nothing on them is changed. The first table, which also heads the file, shows each service, what
+    could not be asked, and what the runbook can do for it. The second lists what the parameters cannot express,
+    mistakes of the source document in the cluster, and the secrets and files that a rollout needs. Exit status 3
+    means that `verify` will find differences or cannot compare a service, 1 that a host did not answer.
     """
     from runbook.operations.adopt import Access
     from runbook.operations.adopt import adopt as read
@@ -61,8 +62,10 @@ def adopt(
         access, addresses = access.configured(ssh_config, hosts, left_out)
     adoption = read(addresses, access, output)
     _write(adoption.files)
+    print_table(adoption.services.table)
     print_table(adoption.findings)
-    click.echo(f"{output}: {len(adoption.site.hosts)} hosts; next: runbook rollout {output} --mode verify")
+    command = f"rollout {output} --mode verify" if adoption.services.can_verify else f"status {output}"
+    click.echo(f"{output}: {len(adoption.site.hosts)} hosts; next: runbook {command}")
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)
 
 

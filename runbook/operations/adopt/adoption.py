@@ -8,23 +8,22 @@ from pathlib import Path
 from typing import Any
 
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
+from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Findings, Severity
 from runbook.operations.adopt import writing
-from runbook.operations.adopt.apps import mysql_id, omitted_pods
+from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.adopt.differences import differences
-from runbook.operations.adopt.discovery import Access, Discovery, discover
+from runbook.operations.adopt.discovery import Access, Discovery, discover, unique_names
 from runbook.operations.adopt.draft import Draft, Section
+from runbook.operations.adopt.inventory import ServiceInventory, inventory
 from runbook.operations.adopt.mistakes import left_behind, mistakes
 from runbook.operations.adopt.parameters import parameters
-from runbook.operations.adopt.protection import protected
+from runbook.operations.adopt.workload import Workload
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
-from runbook.services.common.daemon.protection import Protection
-from runbook.services.marathon.apps import App
-from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.steps import PORT
-from runbook.site import Site
+from runbook.site import ROLES, Role, Site
 
+NOT_COMPARED = "not compared with the parameters"
 ENTRIES = ("apps", "artifacts", "images")
 """Sections in which one invalid value causes the whole entry to be left out."""
 
@@ -40,18 +39,22 @@ class Adoption:
     """Whether all hosts answered."""
     files: Mapping[Path, str] = field(default_factory=dict)
     """What the command writes: `text`, or the same parameters with many apps in a JSON file of their own."""
+    services: ServiceInventory = field(default_factory=ServiceInventory)
+    """What was found on each host, what could not be asked, and what the runbook can do there."""
 
     @property
     def expressed(self) -> bool:
         """Whether `verify` finds no difference with these parameters."""
-        return not any(finding.severity is Severity.PROBLEM for finding in self.findings)
+        return not any(
+            finding.severity is Severity.PROBLEM or finding.cause == NOT_COMPARED for finding in self.findings
+        )
 
 
 def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     """Read the cluster to which the hosts at `addresses` belong. Changes nothing, and does not write the file.
 
     `path` is the future parameter file; the cluster is named after it. Raises HostUnreachable if none of the
-    hosts answers, RunbookError if they run nothing, ParameterError if they cannot be described as a cluster, and
+    hosts answers, RunbookError if they run nothing, ParameterError for an invalid address or `access`, and
     SecretError if a secret of a protected cluster is missing.
     """
     discovery = discover(addresses, access)
@@ -60,39 +63,72 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         raise HostUnreachable(
             f"no host answered\n{reasons}", "correct the addresses, or --user, --key and --known-hosts"
         )
-    apps, pods, problems = _workload(discovery, access)
-    draft = parameters(discovery, access, path.stem, apps)
-    if not draft.hosts:
+    workload = Workload.ask(discovery, access)
+    draft = parameters(discovery, access, unique_names([path.stem])[0], workload.apps)
+    if not draft.found:
+        unread = (f"\n{host.login}: {cause}" for host in discovery.surveys for cause in host.problems)
         message = f"{', '.join(addresses)}: neither ZooKeeper nor Mesos, Marathon or Docker runs there"
-        raise RunbookError(message, "name a host of the cluster")
+        raise RunbookError(message + "".join(unread), "name a host of the cluster")
+    if workload.problem:
+        draft.data["apps"] = {}
+        draft.notes["apps",] = f"UNKNOWN, and so is MySQL: {workload.problem}. Empty, so that no rollout adds any."
+    _, site = accepted(draft, path)
+    services = inventory(discovery, draft, site, workload)
+    draft.notes[()] = services.text
     text, site = accepted(draft, path)
-    findings = [*_unanswered(discovery, problems), *draft.findings, *omitted_pods(pods)]
-    silent = {host.name for host in draft.hosts if host.survey is None}
-    with Hosts.of(site, mode=Mode.VERIFY) as hosts:
-        answering = hosts.only(*(host.name for host in site.hosts if host.name not in silent))
-        findings += differences(site, answering)
-        findings += [*mistakes(draft), *left_behind(site, answering)]
-    findings += _missing(site)
+    findings = [*_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
+    findings += [*_compared(draft, site), *_missing(site)]
     table = Findings(f"{site.name}: differences and mistakes", tuple(findings))
-    return Adoption(text, site, table, not discovery.unreachable, writing.files(draft.data, draft.notes, path))
+    files = writing.files(draft.data, draft.notes, path)
+    return Adoption(text, site, table, not discovery.unreachable, files, services)
+
+
+def _compared(draft: Draft, site: Site) -> Iterator[Finding]:
+    """Yield the differences and mistakes of the services that `verify` can compare, and name the others."""
+    skipped: dict[Role, list[str]] = {role: [] for role in ROLES}
+    for host in draft.hosts:
+        is_hung = host.survey is not None and bool(host.survey.containers.problem)
+        for role in host.roles:
+            needs_docker = role == "docker" or bool(ROLES[role].created_in)
+            if not host.allows(role, SupportLevel.CHANGE) or (is_hung and needs_docker):
+                skipped[role].append(host.name)
+    for role, names in skipped.items():
+        if names:
+            hint = "`verify` cannot compare it there; the table of services has the cause"
+            yield Finding(", ".join(names), NOT_COMPARED, ROLES[role].title, hint, Severity.UNKNOWN)
+    with Hosts.of(site, mode=Mode.VERIFY) as hosts:
+        answering = hosts.only(*draft.having())
+        yield from differences(site, answering, skipped)
+        yield from mistakes(draft)
+        yield from left_behind(site, answering)
 
 
 def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
-    """Return the text of the parameter file and its site. Invalid values are removed and become findings.
-
-    Raises ParameterError if the hosts or their roles are refused.
-    """
+    """Return the text of the parameter file and its site. Invalid values are removed and become findings."""
     while True:
         text = writing.text(draft.data, draft.notes)
         try:
             return text, Site.parse(text, path)
         except ParameterError as error:
             removed = [problem for problem in error.problems if _removed(draft.data, problem)]
-            if not removed:
-                raise
+            removed = removed or [problem for problem in error.problems if _removed_cause(draft.data, problem)]
+            if not removed:  # not the error itself: it names lines of a file that does not exist
+                causes = "; ".join(f"{problem.field}: {problem.message}" for problem in error.problems)
+                message = f"the cluster cannot be described: {causes}"
+                raise RunbookError(message, "write the parameters by hand: `runbook init` has an example") from error
             for problem in removed:
                 evidence = f"{problem.field}: {problem.message}"
                 draft.findings.append(Finding("", "a value that parameters cannot express", evidence, problem.hint))
+
+
+def _removed_cause(data: Section, problem: Problem) -> bool:
+    """Remove what makes a value invalid that the data does not have: the hosts' ids, or else the value's section."""
+    section = problem.field.partition(".")[0]
+    if not section.startswith("hosts"):
+        return section not in ("name", "ssh") and data.pop(section, None) is not None
+    removed = [host.pop(name, None) for host in data["hosts"] for name in ("myid", "observer")]
+    data.setdefault("zookeeper", {})["allow_even"] = True
+    return any(removed)
 
 
 def _removed(data: Section, problem: Problem) -> bool:
@@ -117,27 +153,7 @@ def _removed(data: Section, problem: Problem) -> bool:
             return False
 
 
-def _workload(discovery: Discovery, access: Access) -> tuple[Sequence[App], Sequence[App], list[str]]:
-    """Return the apps and the pods of Marathon, or none and the reason."""
-    hosts = [host for host in discovery.surveys if host.daemon("marathon").running]
-    if not hosts:
-        return (), (), []
-    site = protected(access.site([host.login for host in hosts]), discovery.surveys, access.ca)
-    protection = Protection.of_marathon(site)
-    ports = {host.login: site.marathon.https_port or host.daemon("marathon").flag("http_port") for host in hosts}
-    instances = {address: protection.url(f"{address}:{port or PORT}") for address, port in ports.items()}
-    try:
-        with Marathon(instances, protection=protection) as marathon:
-            apps = marathon.apps()
-            database = mysql_id(apps)
-            # the list has no tasks, and MySQL's data is where its task runs
-            apps = [marathon.app(app["id"]) if app["id"] == database else app for app in apps]
-            return apps, marathon.pods(), []
-    except RunbookError as error:
-        return (), (), [error.message]
-
-
-def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Finding]:
+def _unanswered(discovery: Discovery, workload: Workload) -> Iterator[Finding]:
     for address, reason in discovery.unreachable.items():
         hint = "make it reachable, then run `adopt` again: its roles were taken from what other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)
@@ -145,7 +161,10 @@ def _unanswered(discovery: Discovery, problems: Sequence[str]) -> Iterator[Findi
         if host.containers.problem:
             hint = "repair Docker, then run `adopt` again: the registry or its web UI may be missing"
             yield Finding(host.login, "the containers could not be read", host.containers.problem, hint)
-    for problem in (*discovery.problems, *problems):
+        for part, cause in host.unread.items():
+            hint = "repair that, then run `adopt` again: parameters that depend on it may have their defaults"
+            yield Finding(host.login, f"could not be read: {part}", cause, hint, Severity.UNKNOWN)
+    for problem in filter(None, (*discovery.problems, workload.problem)):
         hint = "give this machine access to the service, then run `adopt` again: hosts or apps may be missing"
         yield Finding("", "a service did not answer", problem, hint)
 
@@ -154,7 +173,7 @@ def _missing(site: Site) -> Iterator[Finding]:
     """Yield the secrets and files that a rollout needs from this machine."""
     for cause, problems in (
         ("a secret is not on this machine", site.missing_secrets()),
-        ("a file is not on this machine", site.missing_files()),
+        ("a file is not on this machine", site.missing_files(skip_unknown=True)),
     ):
         for problem in problems:
             yield Finding("", cause, f"{problem.field}: {problem.message}", problem.hint, Severity.WARNING)

@@ -40,6 +40,11 @@ class ContainerSurvey:
     registries: tuple[RegistrySettings, ...] = ()
     problem: str = ""
 
+    @property
+    def has_docker(self) -> bool:
+        """Whether Docker has shown one of the services."""
+        return self.registry is not None or self.web_ui is not None
+
     @classmethod
     def read(cls, host: HostFacts) -> ContainerSurvey:
         """Read the running containers, except Mesos tasks. Raises the errors of the connection."""

@@ -5,7 +5,7 @@ The steps are planned in mode `verify`, which changes nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cache
 
 from runbook.errors import RunbookError
@@ -32,9 +32,12 @@ from runbook.site import HostParameters, Role, Site
 _BAD = (*DIFFERING, Status.FAILED)
 
 
-def differences(site: Site, hosts: Hosts) -> Iterator[Finding]:
-    """Yield each difference between the hosts and the parameters, with the section of the document."""
-    for section, call in _calls(site, hosts):
+def differences(site: Site, hosts: Hosts, skipped: Mapping[Role, Collection[str]]) -> Iterator[Finding]:
+    """Yield each difference between the hosts and the parameters, with the section of the document.
+
+    `skipped`: by role, the hosts on which it is not compared.
+    """
+    for section, call in _calls(site, hosts, skipped):
         try:
             result: object = call()
         except RunbookError as error:
@@ -59,22 +62,30 @@ def findings_of(section: str, result: ApplyResult) -> Iterator[Finding]:
         yield Finding(", ".join(names), f"{section}: {step}", evidence, hint)
 
 
-def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyResult]]]:
+def _calls(
+    site: Site, hosts: Hosts, skipped: Mapping[Role, Collection[str]]
+) -> Iterator[tuple[str, Callable[[], ApplyResult]]]:
     """Yield the sections whose steps are compared, each with the call that compares them."""
 
+    def compared(*roles: Role) -> list[str]:
+        return [host.name for role in roles for host in site.having(role) if host.name not in skipped.get(role, ())]
+
+    def having(role: Role) -> Hosts:
+        return hosts.having(role).only(*compared(role)) if skipped.get(role) else hosts.having(role)
+
     def on(role: Role, steps: Steps) -> Callable[[], ApplyResult]:
-        return lambda: hosts.having(role).apply(steps)
+        return lambda: having(role).apply(steps)
 
     @cache
     def fit(role: Role) -> Fit:
         source = marathon.flag_source(site) if role == "marathon" else flag_source(MASTER, site)
-        return fitting(source, hosts.having(role))
+        return fitting(source, having(role))
 
     def fitted(role: Role, steps: Callable[[HostParameters], Sequence[Step]]) -> Callable[[], ApplyResult]:
         return on(role, lambda host: fit(role)(host, steps(host)))
 
     def members() -> ApplyResult:
-        ensemble = hosts.having("zookeeper")
+        ensemble = having("zookeeper")
         running = running_members(site, ensemble)
 
         def steps(host: HostParameters) -> Sequence[Step]:
@@ -83,24 +94,28 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
 
         return ensemble.apply(steps)
 
-    connected = [host.name for host in site.hosts if CONNECTION_ROLES.intersection(host.roles)]
-    logging = [host.name for host in site.hosts if syslog.ROLES.intersection(host.roles)]
-    yield "1.1", lambda: hosts.only(*connected).apply(connection_file(site))
+    def trusted(host: HostParameters) -> Sequence[Step]:
+        return registry.trust_steps(site, trusts()[host.name], Mode.VERIFY)
+
+    trusts = cache(lambda: trust.of(having("docker"), site.registry_address or ""))
+    logging = compared(*syslog.ROLES)
+    yield "1.1", lambda: hosts.only(*compared(*CONNECTION_ROLES)).apply(connection_file(site))
     yield "2.2.1", on("zookeeper", lambda host: zookeeper.identity(site, host))
     yield "2.2.2", on("zookeeper", lambda host: zookeeper.settings(site, host))
-    yield "1.2", members
+    if compared("zookeeper"):
+        yield "1.2", members
     yield "2.1", on("mesos_master", mesos.install(site))
     yield "2.2.3", fitted("mesos_master", lambda host: [mesos.quorum(site)])
     yield "2.2.4", fitted("mesos_master", lambda host: mesos.identity(site, host))
     yield "2.2.5", fitted("mesos_master", lambda host: mesos.master_settings(site))
-    if site.having("mesos_master"):
+    if compared("mesos_master"):
         daemon = (*mesos.drift(site, MASTER), mesos.flag_directory(MASTER), mesos.master_service(site))
         yield "2.2.6", fitted("mesos_master", lambda host: (*daemon, *mesos.without_slave(host)))
     yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
     yield "3.1", on("mesos_slave", mesos.install(site))
-    if site.having("mesos_slave"):
-        yield "3.2", lambda: slaves.roll_out(site, hosts.having("mesos_slave"))
-    if site.having("marathon"):
+    if compared("mesos_slave"):
+        yield "3.2", lambda: slaves.roll_out(site, having("mesos_slave"))
+    if compared("marathon"):
         yield "4.1", on("marathon", [marathon.install(site)])
         yield (
             "4.2",
@@ -110,12 +125,11 @@ def _calls(site: Site, hosts: Hosts) -> Iterator[tuple[str, Callable[[], ApplyRe
             ),
         )
     yield "5.1", on("docker", [docker.install(site), docker.service(site), *docker.drift(site)])
-    if not (address := site.registry_address):
+    if not site.registry_address:
         return
     is_insecure = site.registry.security == "insecure"
     if is_insecure:
-        trusts = trust.of(hosts.having("docker"), address)
-        yield "7.2", on("docker", lambda host: registry.trust_steps(site, trusts[host.name], Mode.VERIFY))
+        yield "7.2", on("docker", trusted)
     if site.registry.image in site.images:
         yield "7.3", on("registry", registry.container_steps(site, None))
     if is_insecure and site.registry_web.image in site.images:

@@ -1,8 +1,8 @@
 """Find all hosts of a cluster, beginning with any of them.
 
-zoo.cfg and the daemons' flags name the members of the ensemble. The znodes of the elections name the masters and the
-instances of Marathon, and the state of the leading master names the slaves. A name is resolved on the host where it was
-read, and two addresses are one host if the same machine answers at both.
+zoo.cfg and the daemons' flags name the members of the ensemble. The cluster's own lists (listing.py) name the masters,
+the slaves and the instances of Marathon. A name is resolved on the host where it was read, and two addresses are one
+host if the same machine answers at both.
 """
 
 from __future__ import annotations
@@ -18,22 +18,29 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
-from runbook.errors import RunbookError, SecretError
+from runbook.concurrency import run_concurrently
+from runbook.operations.adopt.listing import ListedDaemon, read_lists
 from runbook.operations.adopt.protection import protected
-from runbook.operations.adopt.survey import HostSurvey, machines, survey, with_url, without_port, zookeeper_url
+from runbook.operations.adopt.reports import USUAL_PORTS, ServiceReport
+from runbook.operations.adopt.survey import (
+    DaemonSurvey,
+    HostSurvey,
+    machines,
+    survey,
+    with_url,
+    without_port,
+    zookeeper_url,
+)
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.protection import Protection
+from runbook.remote.ssh import routes
 from runbook.services.common.machines import is_numeric, is_relative, normal, owners
-from runbook.services.common.zookeeper_session import session_of
-from runbook.services.marathon.checks import members_of
-from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.election import read_election
 from runbook.site import ROLES, Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config
 from runbook.site.values import Address
 
 _ADDRESS: TypeAdapter[str] = TypeAdapter(Address)
 ALL = tuple(role for role in ROLES if role != "registry_web")
+_ASKED_AT_ONCE = 16
 DEFAULT_PATH = "/marathon"
 """The path of Marathon's state if its flag `zk` is not set."""
 
@@ -137,6 +144,39 @@ class Discovery:
     """The names that the cluster uses for an address."""
     logins: dict[str, HostSurvey | None] = field(default_factory=dict)
     """The host that answered at each address that was tried."""
+    ports: dict[Role, dict[str, int]] = field(default_factory=dict)
+    """The port of each listed daemon, by its address."""
+    reports: dict[tuple[str, Role], ServiceReport] = field(default_factory=dict)
+    """The answer of each daemon, by the `key` of its host."""
+    frameworks: list[str] | None = None
+    """The names of the frameworks besides Marathon; None if no master listed them."""
+
+    def key(self, address: str) -> str:
+        """Return the same text for all addresses of a host."""
+        host = self.host(address)
+        return host.login if host else address
+
+    def daemons(self, role: Role) -> dict[str, tuple[list[str], int]]:
+        """Return the addresses and the port of each listed or running daemon of a role, by the `key` of its host."""
+        daemons = {}
+        for host in self.surveys:
+            if host.runs(role):
+                daemons[host.login] = ([host.login], host.port(role))
+        for address, roles in self.announced.items():
+            if role in roles:
+                key = self.key(address)
+                own_port = daemons[key][1] if key in daemons else 0
+                listed_port = self.ports.get(role, {}).get(address)
+                daemons[key] = ([address, key], listed_port or own_port or self.usual_port(role))
+        return daemons
+
+    def usual_port(self, role: Role) -> int:
+        """Return the port for a daemon that shows none: that of the others, or of the URL of ZooKeeper."""
+        ports = [host.port(role) for host in self.surveys if host.runs(role)]
+        if role == "zookeeper":
+            urls = (host.ensemble[0] for host in with_url(self.surveys) if host.ensemble)
+            ports = [*(ListedDaemon.at(members[0]).port for members in urls), *ports]
+        return Counter(filter(None, ports or USUAL_PORTS[role][:1])).most_common(1)[0][0]
 
     def host(self, address: str) -> HostSurvey | None:
         """Return the survey of the host with this address or name."""
@@ -203,9 +243,14 @@ class Discovery:
 
     def unsurveyed(self) -> list[str]:
         """Return the addresses that the cluster or its daemons name, and that have not been surveyed yet."""
-        masters = (address for host in self.surveys for name in host.fixed_masters for address in host.meanings(name))
-        named = dict.fromkeys((*self.announced, *masters))
+        named = dict.fromkeys((*self.announced, *(master.address for master in self.fixed_masters())))
         return [address for address in named if not self.host(address) and address not in self.unreachable]
+
+    def fixed_masters(self) -> Iterator[ListedDaemon]:
+        """Yield the masters that daemons name directly, and not through ZooKeeper."""
+        for host in self.surveys:
+            for master in map(ListedDaemon.at, host.fixed_masters):
+                yield from (replace(master, address=address) for address in host.meanings(master.address))
 
     def candidates(self, host: HostSurvey) -> list[str]:
         """Return the addresses that a host could have in the parameters; the first would change least on it."""
@@ -215,7 +260,7 @@ class Discovery:
         listed.sort(key=lambda ip: "mesos_slave" not in self.announced[ip])
         ip = next(iter(bound or listed), None)
         spellings = (*host.advertised, *self.names.get(ip, ()), ip) if ip else ()
-        return [name for name in dict.fromkeys(spellings) if machine.interface(name) == ip and _is_address(name)]
+        return [name for name in dict.fromkeys(spellings) if machine.interface(name) == ip and is_address(name)]
 
     def address(self, host: HostSurvey) -> str:
         """Return the address of a host for the parameters: the best candidate at which SSH reached this machine."""
@@ -244,6 +289,7 @@ def discover(addresses: Sequence[str], access: Access) -> Discovery:
     _try_candidates(discovery, access)
     silent = discovery.unreachable.items()
     discovery.unreachable = {address: reason for address, reason in silent if not discovery.host(address)}
+    _ask_daemons(discovery, access)
     return discovery
 
 
@@ -253,7 +299,10 @@ def _visit(discovery: Discovery, access: Access, addresses: Sequence[str]) -> No
     failed = {address: result for address, result in results.items() if isinstance(result, str)}
     discovery.unreachable |= failed
     discovery.logins |= dict.fromkeys(failed)
-    discovery.add(result for result in results.values() if isinstance(result, HostSurvey))
+    surveys = [result for result in results.values() if isinstance(result, HostSurvey)]
+    if not discovery.surveys and not any(host.leader_flags for host in surveys):  # no process leads to the others
+        surveys = [host.probed(access.site([host.login])) for host in surveys]
+    discovery.add(surveys)
     missing = (address for address in failed if not discovery.host(address))
     meant = {name: address for address in missing for name in discovery.names.get(address, ())}
     answers = (result for result in _surveys(access, list(meant)).values() if isinstance(result, HostSurvey))
@@ -263,7 +312,7 @@ def _visit(discovery: Discovery, access: Access, addresses: Sequence[str]) -> No
 
 def _surveys(access: Access, addresses: Sequence[str]) -> dict[str, HostSurvey | str]:
     results: dict[str, HostSurvey | str] = dict.fromkeys(addresses, "neither an IPv4 address nor a host name")
-    if valid := list(filter(_is_address, addresses)):
+    if valid := list(filter(is_address, addresses)):
         with Hosts.of(access.site(valid)) as hosts:
             results |= survey(hosts)
     return results
@@ -297,7 +346,7 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
         for member in (host.ensemble[0] if host.ensemble else ())
         for address in host.meanings(without_port(member))
     )
-    running = [host for host in surveys if host.member.pid]
+    running = [host for host in surveys if host.member.running]
     listed = dict.fromkeys(
         address
         for host in running or surveys
@@ -311,75 +360,83 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
 
 def _ask_services(discovery: Discovery, access: Access) -> None:
     """Ask ZooKeeper and the leading master for the masters, slaves and Marathon instances, and note their roles."""
-    discovery.problems.clear()
     discovery.unplaced.clear()
-    urls = Counter(host.ensemble for host in with_url(discovery.surveys) if host.ensemble)
-    if not urls:
-        discovery.problems["masters and slaves could not be listed: no daemon on the hosts has a URL of ZooKeeper"] = (
-            None
-        )
+    if not discovery.surveys:
         return
-    addresses, path = urls.most_common(1)[0][0]
+    paths = Counter(host.ensemble[1] for host in with_url(discovery.surveys) if host.ensemble)
     listed = {address: discovery.host(address) for address in members(discovery.surveys)}
     names = dict.fromkeys(discovery.address(host) if host else address for address, host in listed.items())
-    port = addresses[0].rpartition(":")[2]
-    sections: Mapping[str, object] = {
-        "zookeeper": {"allow_even": True, "client_port": int(port) if port.isdecimal() else port},
-        "marathon": {"zk_path": marathon_path(discovery.surveys)},
+    ensemble = list(filter(is_address, names))
+    site = protected(access.site(ensemble or [discovery.surveys[0].login]), discovery.surveys, access.ca)
+    instances = [host.daemon("marathon") for host in discovery.surveys]
+    found = {  # they are not validated: an invalid value is a finding about the parameters
+        "zookeeper": site.zookeeper.model_copy(update={"client_port": discovery.usual_port("zookeeper")}),
+        "marathon": site.marathon.model_copy(update={"zk_path": marathon_path(instances)}),
     }
-    try:
-        site = protected(access.site(list(filter(_is_address, names)), **sections), discovery.surveys, access.ca)
-        for role, entries in _lists(site, path):
-            discovery.announce(_placed(discovery, role, _resolved(discovery, access, entries)), role)
-    except SecretError:
-        raise
-    except RunbookError as error:
-        discovery.problems[error.message] = None
+    masters = [f"{master.address}:{master.port}" for master in discovery.fixed_masters()]
+    masters += (
+        f"{discovery.address(host)}:{host.port('mesos_master')}"
+        for host in discovery.surveys
+        if host.runs("mesos_master")
+    )
+    routes.use(site)
+    path = max(paths, key=paths.__getitem__, default=None)
+    lists = read_lists(site.model_copy(update=found), path, masters, has_members=bool(ensemble))
+    if not lists.daemons.get("mesos_master") and (fixed := list(discovery.fixed_masters())):
+        lists.daemons["mesos_master"] = fixed
+    discovery.problems, discovery.frameworks = dict.fromkeys(lists.problems), lists.frameworks
+    for role, entries in lists.daemons.items():
+        discovery.ports[role] = dict(_placed(discovery, role, _resolved(discovery, access, entries)))
+        discovery.announce(discovery.ports[role], role)
 
 
-def _lists(site: Site, path: str) -> Iterator[tuple[Role, list[tuple[str, str]]]]:
-    """Yield the address and the name of each daemon, by role. Raises RunbookError at the first list that is unknown."""
-    with session_of(site) as zookeeper:
-        election = read_election(zookeeper, path)
-    yield "mesos_master", [(without_port(master.address), without_port(master.name)) for master in election.masters]
-    instances = [without_port(instance.address) for instance in members_of(site)]
-    yield "marathon", [(name, name) for name in instances]
-    if election.leader is None:
-        raise RunbookError(f"the slaves could not be listed: no master is elected at {path}")
-    if is_relative(without_port(election.leader.address)) and not is_relative(site.hosts[0].address):
-        raise RunbookError(f"the slaves could not be listed: the leading master listens on {election.leader.address}")
-    protection = Protection.of_mesos(site)
-    with MesosMaster(protection.url(election.leader.address), protection=protection) as leader:
-        slaves = leader.cluster().slaves
-    yield "mesos_slave", [(without_port(slave.endpoint), slave.hostname) for slave in slaves]
+def _ask_daemons(discovery: Discovery, access: Access) -> None:
+    """Ask each daemon that is listed or runs for its version and flags, also on the hosts that SSH did not reach."""
+    questions = [(key, role, *place) for role in USUAL_PORTS for key, place in discovery.daemons(role).items()]
+    if not questions:
+        return
+    site = services_site(discovery, access)
+    reports = run_concurrently(
+        lambda question: ServiceReport.ask(site, *question[1:]), questions, workers=_ASKED_AT_ONCE
+    )
+    discovery.reports = {question[:2]: report for question, report in zip(questions, reports, strict=True)}
 
 
-def _placed(discovery: Discovery, role: Role, entries: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Yield an address that identifies the host of each entry, and note the entries that have none."""
+def services_site(discovery: Discovery, access: Access) -> Site:
+    """Return a preliminary site with the protection of the services, and use its routes. Raises SecretError."""
+    site = protected(access.site([host.login for host in discovery.surveys]), discovery.surveys, access.ca)
+    routes.use(site)
+    return site
+
+
+def _placed(discovery: Discovery, role: Role, entries: Iterable[ListedDaemon]) -> Iterator[tuple[str, int]]:
+    """Yield an address that identifies the host of each entry, with the port, and note the entries that have none."""
     bridges = {address for host in discovery.surveys for address in host.machine.bridges}
-    for address, name in entries:
-        usable = [normal(text) for text in (address, name) if not is_relative(text) and text not in bridges]
+    for entry in entries:
+        texts = (entry.address, entry.name)
+        usable = [normal(text) for text in texts if not is_relative(text) and text not in bridges]
         if usable:
-            discovery.name(usable[0], name)
-            yield usable[0]
+            discovery.name(usable[0], entry.name)
+            yield usable[0], entry.port
         else:
-            discovery.unplaced[role, address] = None
+            discovery.unplaced[role, entry.address] = None
 
 
-def _resolved(discovery: Discovery, access: Access, entries: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+def _resolved(discovery: Discovery, access: Access, entries: Sequence[ListedDaemon]) -> list[ListedDaemon]:
     """Return the entries with each name of an unknown host replaced by its address on a host of the cluster."""
-    unknown = [address for address, _ in entries if not is_numeric(address) and not discovery.host(address)]
+    unknown = [
+        entry.address for entry in entries if not is_numeric(entry.address) and not discovery.host(entry.address)
+    ]
     if not unknown:
         return list(entries)
     with Hosts.of(access.site([discovery.surveys[0].login])) as hosts:
         answers = machines(hosts, unknown).values()
     ips = {name: ip for machine in answers for name in unknown for ip in machine.resolve(name)[:1]}
-    return [(ips.get(address, address), name) for address, name in entries]
+    return [replace(entry, address=ips.get(entry.address, entry.address)) for entry in entries]
 
 
-def marathon_path(surveys: Iterable[HostSurvey]) -> str:
-    """Return the path of Marathon's state in ZooKeeper, from the first host that sets it."""
-    daemons = [host.daemon("marathon") for host in surveys]
+def marathon_path(daemons: Sequence[DaemonSurvey]) -> str:
+    """Return the path of Marathon's state in ZooKeeper, from the first instance that sets it."""
     running = [daemon for daemon in daemons if daemon.running]
     urls = (zookeeper_url(daemon.flag("zk") or "") for daemon in running or daemons)
     return next((url[1] for url in urls if url), DEFAULT_PATH)
@@ -389,7 +446,8 @@ def _absolute(path: Path | None) -> str | None:
     return str(path.expanduser().absolute()) if path else None
 
 
-def _is_address(text: str) -> bool:
+def is_address(text: str) -> bool:
+    """Return whether a text can be the address of a host in the parameters."""
     try:
         return _ADDRESS.validate_python(text) == text
     except ValidationError:

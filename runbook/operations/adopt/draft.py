@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
-from runbook.findings import Finding
-from runbook.operations.adopt.discovery import Discovery, members, unique_names
-from runbook.operations.adopt.survey import UNITS, HostSurvey
+from runbook.facts.system import DaemonSupport, SupportLevel, support_for
+from runbook.findings import Finding, Severity
+from runbook.operations.adopt.discovery import Discovery, is_address, members, unique_names
+from runbook.operations.adopt.member import MemberSurvey
+from runbook.operations.adopt.reports import ServiceReport
+from runbook.operations.adopt.survey import UNITS, DaemonSurvey, HostSurvey
+from runbook.services.common.daemon.launch import DaemonProcess
+from runbook.services.common.versions import version_numbers
 from runbook.site import ROLES, Role
 from runbook.site.schema import SiteParameters
 
@@ -22,12 +27,72 @@ Location = tuple[str | int, ...]
 
 @dataclass(frozen=True)
 class ClusterHost:
-    """A host with its name, address and roles for the parameters. `survey` is None if the host did not answer."""
+    """A host with its name, address and roles for the parameters. `survey` is None if SSH did not reach it.
+
+    `reports`: the answers of its daemons. `omitted`: the roles that it has and the parameters cannot have, and why.
+    """
 
     name: str
     address: str
     roles: tuple[Role, ...]
     survey: HostSurvey | None
+    reports: Mapping[Role, ServiceReport] = field(default_factory=dict)
+    omitted: Mapping[Role, str] = field(default_factory=dict)
+
+    def daemon(self, role: Role) -> DaemonSurvey:
+        """Return the master, slave, Marathon or Docker, with its own answer."""
+        daemon = self.survey.daemon(UNITS[role]) if self.survey else DaemonSurvey()
+        return daemon.reporting(self.reports[role]) if role in self.reports else daemon
+
+    @property
+    def member(self) -> MemberSurvey:
+        """Its ZooKeeper, with its own answer."""
+        member = self.survey.member if self.survey else MemberSurvey()
+        return member.reporting(self.reports["zookeeper"]) if "zookeeper" in self.reports else member
+
+    def process(self, role: Role) -> DaemonProcess | None:
+        """Return the process of a role's daemon, if it was found."""
+        if role == "zookeeper":
+            return self.member.process
+        return self.daemon(role).process if role in UNITS else None
+
+    def package_version(self, role: Role) -> str | None:
+        """Return the version of the package from which a daemon comes; None if it is not known to come from one."""
+        if self.survey is None or role not in UNITS:
+            return None
+        if role == "docker":
+            return self.survey.docker[1] if self.survey.docker else None
+        version, daemon = self.survey.packages.get(UNITS[role].partition("-")[0]), self.daemon(role)
+        if version is None or (daemon.process and daemon.process.container):
+            return None
+        reported = version_numbers(daemon.report.version) if daemon.report else ()
+        is_by_package = daemon.flags is not None and daemon.flags.uses_script and daemon.flags.launch.next_start
+        return version if is_by_package or reported in ((), version_numbers(version)) else None
+
+    def version(self, role: Role) -> str | None:
+        """Return the version of a daemon's package, or else the one that it reports; None if neither is known."""
+        return self.package_version(role) or self.reports.get(role, ServiceReport()).version or None
+
+    def support(self, role: Role) -> DaemonSupport | None:
+        """Return what the runbook can do for a role here; None if the host does not show how its daemon runs."""
+        if self.survey is None or self.survey.platform is None:
+            return None
+        platform, process = self.survey.platform, self.process(role)
+        if role != "zookeeper" and role not in UNITS:
+            return support_for(platform)
+        daemon = self.member if role == "zookeeper" else self.daemon(role)
+        if process is None:
+            is_hidden = daemon.problem or (daemon.report and not daemon.report.problem)
+            return None if is_hidden else support_for(platform)
+        if role == "zookeeper":  # zkServer.sh needs no unit and no package
+            return support_for(platform, container=process.container)
+        is_packaged = self.package_version(role) is not None
+        return support_for(platform, container=process.container, has_unit=bool(process.unit), is_packaged=is_packaged)
+
+    def allows(self, role: Role, level: SupportLevel) -> bool:
+        """Return whether the runbook is known to have this level of support for a role here."""
+        support = self.support(role)
+        return support is not None and support.level >= level
 
 
 @dataclass
@@ -38,10 +103,52 @@ class Draft:
     data: Section = field(default_factory=dict)
     notes: dict[Location, str] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    found: Sequence[ClusterHost] = ()
+    """The `hosts`, and those that are left out because all their roles are omitted."""
 
     def having(self, role: Role | None = None) -> dict[str, HostSurvey]:
         """Return the surveys of the hosts that answered, by name; with `role`, only for hosts with that role."""
         return {host.name: host.survey for host in self.hosts if host.survey and (role is None or role in host.roles)}
+
+    def daemons(self, role: Role) -> dict[str, DaemonSurvey]:
+        """Return the daemons of a role whose flags are known, by the name of the host."""
+        daemons = {host.name: host.daemon(role) for host in self.hosts if role in host.roles}
+        return {host: daemon for host, daemon in daemons.items() if daemon.is_known}
+
+    def version(self, name: str, *roles: Role) -> str | None:
+        """Return the value of a parameter for the version of these roles' daemons.
+
+        A rollout installs that version, so the hosts on which it can do so decide. Elsewhere only the numbers matter.
+        """
+        daemons = [(host, role) for host in self.hosts for role in roles if role in host.roles and host.version(role)]
+        versions = {host.name: host.version(role) or "" for host, role in daemons}
+        installable = {
+            host.name: host.version(role) for host, role in daemons if host.allows(role, SupportLevel.INSTALL)
+        }
+        packaged = [version for host, role in daemons if (version := host.package_version(role))]
+        version = self.common(name, installable) or most_common(packaged) or most_common(list(versions.values()))
+        if version and not packaged:
+            self.notes[tuple(name.split("."))] = "as the daemons report it: no package of it was found"
+        for host, own in versions.items():
+            if host not in installable and version_numbers(own) != version_numbers(version or ""):
+                evidence, hint = f"{name} is {version}, and this host has {own}", "finish the upgrade by other means"
+                self.findings.append(
+                    Finding(host, "the hosts have different versions", evidence, hint, Severity.WARNING)
+                )
+        return version
+
+    def directory(self, name: str, paths: Mapping[str, tuple[str, DaemonProcess | None]]) -> str | None:
+        """Return the most common directory on the hosts. `paths`: the path that each daemon has, and its process."""
+        on_host = {host: process.host_path(path) for host, (path, process) in paths.items() if process}
+        if inside := [host for host, path in on_host.items() if path is None]:
+            evidence = f"{name}: {paths[inside[0]][0]} is in no mount of the container"
+            hint = "the parameter does not describe it; mount it on the host if its content must outlive the container"
+            cause = "a directory only in a container"
+            self.findings.append(Finding(", ".join(inside), cause, evidence, hint, Severity.WARNING))
+        if on_host or not paths:
+            return self.common(name, {host: path for host, path in on_host.items() if path})
+        self.notes[tuple(name.split("."))] = "no process was read: if the daemon is in a container, so is this path"
+        return self.common(name, {host: path for host, (path, _) in paths.items()})
 
     def entry(self, host: str) -> Section:
         """Return the data of a host."""
@@ -53,10 +160,7 @@ class Draft:
 
         `values` maps host names to values. Returns None if it is empty.
         """
-        counts = Counter(values.values())
-        if not counts:
-            return None
-        most = counts.most_common(1)[0][0]
+        most = most_common(list(values.values()))
         for host, value in values.items():
             if value != most:
                 evidence = f"{name} is {value}, and {most} on most hosts"
@@ -73,6 +177,11 @@ class Draft:
         return sorted({name for survey in self.having().values() for name in survey.daemon(unit).foreign})
 
 
+def most_common(values: Sequence[Value]) -> Value | None:
+    """Return the first of the most common values; None if there is none."""
+    return Counter(values).most_common(1)[0][0] if values else None
+
+
 # hosts
 
 
@@ -84,14 +193,34 @@ def cluster_hosts(discovery: Discovery) -> list[ClusterHost]:
     placed: dict[str, HostSurvey | None] = {}
     for address in (*members(discovery.surveys), *discovery.announced):
         survey = discovery.host(address)
-        placed[discovery.address(survey) if survey else address] = survey
+        if survey or is_address(address):
+            placed[discovery.address(survey) if survey else address] = survey
     placed |= {discovery.address(survey): survey for survey in discovery.surveys}
     names = unique_names(survey.hostname.partition(".")[0] if survey else address for address, survey in placed.items())
-    hosts = (
-        ClusterHost(name, address, tuple(_roles(discovery, address, survey)), survey)
-        for name, (address, survey) in zip(names, placed.items(), strict=True)
-    )
-    return [host for host in hosts if host.roles]
+    hosts = []
+    for name, (address, survey) in zip(names, placed.items(), strict=True):
+        key = survey.login if survey else address
+        reports = {role: discovery.reports[key, role] for role in ROLES if (key, role) in discovery.reports}
+        if roles := tuple(_roles(discovery, address, survey)):
+            hosts.append(ClusterHost(name, address, roles, survey, reports))
+    return _expressible(hosts)
+
+
+def _expressible(hosts: list[ClusterHost]) -> list[ClusterHost]:
+    """Move the roles that a parameter file would refuse to `omitted`. A role that no host has is never made up."""
+    for role, facts in ROLES.items():  # each comes after the role that it needs
+        having = [position for position, host in enumerate(hosts) if role in host.roles]
+        if facts.needs and not any(facts.needs in host.roles for host in hosts):
+            cause = f"it requires a host with the role {facts.needs}, and none was found"
+        elif role == "registry":
+            having, cause = having[1:], "the parameters describe one registry"
+        else:
+            continue
+        for position in having:
+            host = hosts[position]
+            rest = tuple(other for other in host.roles if other != role)
+            hosts[position] = replace(host, roles=rest, omitted={**host.omitted, role: cause})
+    return hosts
 
 
 def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Iterator[Role]:
@@ -105,6 +234,7 @@ def _roles(discovery: Discovery, address: str, survey: HostSurvey | None) -> Ite
     runs: dict[Role, bool] = {
         **{role: survey.runs(role) for role in UNITS},
         "zookeeper": is_member,
+        "docker": survey.runs("docker") or survey.containers.has_docker,
         "registry": survey.containers.registry is not None,
         "registry_web": survey.containers.web_ui is not None,
     }

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Mapping
 
 from runbook.findings import Finding
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
-from runbook.operations.adopt.survey import HostSurvey
+from runbook.operations.adopt.member import MemberSurvey
+from runbook.operations.adopt.survey import HostSurvey, number
 from runbook.services.zookeeper.config import ServerLine, foreign_properties, foreign_settings
 from runbook.site.schema import SiteParameters
 
@@ -19,9 +20,10 @@ from runbook.site.schema import SiteParameters
 def zookeeper(draft: Draft) -> Section:
     """Return the section for the ensemble. The hosts get `myid` and `observer` where these are not the defaults."""
     asked = draft.having("zookeeper")
-    configs = {host: survey.member.config for host, survey in asked.items()}
+    members = {host.name: host.member for host in draft.hosts if "zookeeper" in host.roles}
+    configs = {host: member.config for host, member in members.items() if member.config.values}
     lines = {key: line for config in configs.values() for key, line in config.servers.items()}
-    servers = {number: server for survey in asked.values() for number, server in survey.servers.items()}
+    servers = {myid: server for survey in asked.values() for myid, server in survey.servers.items()}
     voters = _members(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = ports[0] if ports else (None, None)
@@ -37,18 +39,21 @@ def zookeeper(draft: Draft) -> Section:
     )
 
     def setting(name: str, key: str, default: int) -> int | None:
-        numbers = {host: config.values.get(key, str(default)) for host, config in configs.items()}
-        value = draft.common(f"zookeeper.{name}", numbers)
-        return int(value) if value and value.isdecimal() else None
+        # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
+        known = (host for host, config in configs.items() if key in config.values or members[host].conf_dir)
+        return number(
+            draft.common(f"zookeeper.{name}", {host: configs[host].values.get(key, str(default)) for host in known})
+        )
 
-    paths = {host: _paths(survey) for host, survey in asked.items()}
-    if homeless := [host for host, own in paths.items() if not own["home"]]:
+    paths = {host: _paths(member) for host, member in members.items()}
+    on_host = [host for host in asked if not ((process := members[host].process) and process.container)]
+    if homeless := [host for host in on_host if not paths[host]["home"]]:
         evidence, hint = "bin/zkServer.sh was not found", "set zookeeper.home before a rollout"
         draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
-    directories = {
-        name: draft.common(f"zookeeper.{name}", {host: own[name] for host, own in paths.items() if own[name]})
-        for name in ("home", "conf_dir", "data_dir", "log_dir", "pid_dir")
-    }
+    directories = {}
+    for name in ("home", "conf_dir", "data_dir", "log_dir", "pid_dir"):
+        places = {host: (own[name], members[host].process) for host, own in paths.items() if own[name]}
+        directories[name] = draft.directory(f"zookeeper.{name}", places)
     return {
         **directories,
         "user": _user(asked.values()),
@@ -74,13 +79,13 @@ def _members(draft: Draft, servers: Mapping[int, ServerLine]) -> int:
     """Set `myid` and `observer` of the hosts. Return the number of voting members."""
     voters, ensemble = 0, [host for host in draft.hosts if "zookeeper" in host.roles]
     for position, host in enumerate(ensemble, start=1):
-        number = _listed_id(host, draft.having("zookeeper").values())
-        if number is None and host.survey:  # a single member has no lines `server.N`
-            number = int(host.survey.member.myid or position)
-        server = servers.get(number or 0)
+        myid = _listed_id(host, draft.having("zookeeper").values())
+        if myid is None:  # a single member has no lines `server.N`
+            myid = number(host.member.myid) or None
+        server = servers.get(myid or 0)
         observer = server is not None and server.observer
-        if number not in (None, position):
-            draft.entry(host.name)["myid"] = number
+        if myid not in (None, position):
+            draft.entry(host.name)["myid"] = myid
         if observer:
             draft.entry(host.name)["observer"] = True
         voters += not observer
@@ -91,15 +96,15 @@ def _listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
     """Return the id that zoo.cfg has for a host. Each line means what it means on the member that has it."""
     own = {host.address, host.survey.login, *host.survey.machine.spellings} if host.survey else {host.address}
     for member in members:
-        for number, server in member.servers.items():
+        for myid, server in member.servers.items():
             if any(own.intersection(member.meanings(address)) for address, _, _ in server.addresses):
-                return number
+                return myid
     return None
 
 
-def _paths(survey: HostSurvey) -> dict[str, str]:
-    """Return the directories of a host's ZooKeeper by parameter; empty if they are unknown."""
-    member, homes = survey.member, survey.member.homes
+def _paths(member: MemberSurvey) -> dict[str, str]:
+    """Return the directories of a ZooKeeper by parameter, as it sees them; empty if they are unknown."""
+    homes = member.homes
     log_dir = re.search(r"-Dzookeeper\.log\.dir=(.+?)(?= -[-A-Za-z]| org\.apache\.| *$)", member.command)
     paths = {
         "home": next((home for home in homes if f"{home}/" in member.command), "".join(homes[:1])),

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
-from runbook.facts import HostFacts
+from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.contained import ContainedProcess, contained_processes
 from runbook.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
 from runbook.facts.processes import ProcessDetails
-from runbook.services.zookeeper.config import ZooCfg
-from runbook.services.zookeeper.member import ConfigFiles, server_processes
+from runbook.operations.adopt.reports import ServiceReport
+from runbook.services.common.daemon.launch import DaemonProcess
+from runbook.services.zookeeper.config import PROCESS, ZooCfg
+from runbook.services.zookeeper.member import ConfigFiles, server_processes, unit_of
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 
 _CONF_DIR = "/etc/zookeeper/conf"
@@ -23,13 +26,16 @@ _HOMES = (
     "/usr/share/zookeeper",
 )
 _PID_FILE = "zookeeper_server.pid"
+_REPORTED = re.compile(r"tickTime|initLimit|syncLimit|clientPort|server\.\d+")
+"""The settings in the answer to `conf` that have a parameter. Its directories may be those of a container."""
 
 
 @dataclass(frozen=True)
 class MemberSurvey:
     """A ZooKeeper. `pid` is 0 if none runs, and each text is empty if the host does not show it.
 
-    config: zoo.cfg with its dynamic file. homes: the directories that have bin/zkServer.sh.
+    config: zoo.cfg with its dynamic file. homes: the directories that have bin/zkServer.sh. problem: why the host
+    does not show it. report: its own answer, if it was asked.
     """
 
     pid: int = 0
@@ -41,11 +47,66 @@ class MemberSurvey:
     myid: str = ""
     homes: tuple[str, ...] = ()
     start_at_boot: bool = False
+    process: DaemonProcess | None = None
+    problem: str = ""
+    report: ServiceReport | None = None
+
+    @property
+    def running(self) -> bool:
+        """Whether it has a process, or answers."""
+        return bool(self.pid or (self.report and not self.report.problem))
+
+    def reporting(self, report: ServiceReport) -> MemberSurvey:
+        """Return the member with its own answer, which stands in for a zoo.cfg that was not read."""
+        if report.problem or (self.pid and self.config.values):
+            return replace(self, report=report)
+        text = "".join(f"{key}={value}\n" for key, value in report.flags.items() if _REPORTED.fullmatch(key))
+        myid = report.flags.get("serverId", "")
+        return MemberSurvey(
+            self.pid,
+            config=ZooCfg.parse(text.encode()),
+            myid=myid,
+            process=self.process,
+            problem=self.problem,
+            report=report,
+        )
 
     @classmethod
     def read(cls, host: HostFacts) -> MemberSurvey:
-        """Read the newest server of a host; without one, the usual zoo.cfg. Raises FactUnknown."""
-        processes = server_processes(host)
+        """Read the newest server of a host, else one in a container, else the usual zoo.cfg."""
+        member = cls()
+        try:
+            if processes := server_processes(host):
+                newest = processes[-1]
+                member = cls(newest.pid, process=DaemonProcess(newest.pid, newest.user, (), {}, ""))
+            elif contained := contained_processes(host, "java", f".*{PROCESS}"):
+                return cls._in_container(host, contained[0])
+            member = replace(cls._on_host(host, processes), process=member.process)
+            if member.process is None:
+                return member
+            unit = unit_of(host, processes[-1]).removesuffix(".service")
+            return replace(member, process=replace(member.process, unit=unit))
+        except FactUnknown as error:
+            return replace(member, problem=error.message)
+
+    @classmethod
+    def _in_container(cls, host: HostFacts, contained: ContainedProcess) -> MemberSurvey:
+        """Read a server through the root directory of its process. Its home and its user are not the host's."""
+        server, container = contained.process, contained.container
+        process = DaemonProcess(server.pid, server.user, (), {}, "", container=container.name, mounts=container.mounts)
+
+        def inside(path: str) -> str:
+            return contained.inside(posixpath.normpath(_absolute(server, path)))
+
+        config = ConfigFiles(host, inside(server.arguments[-1])).static or ZooCfg("")
+        if dynamic := config.values.get("dynamicConfigFile"):
+            config = config.joined(ConfigFiles(host, inside(dynamic)).static)
+        conf_dir = posixpath.dirname(_absolute(server, server.arguments[-1]))
+        myid = _myid(host, inside(config.values.get("dataDir", "")))
+        return cls(server.pid, server.command, config=config, conf_dir=conf_dir, myid=myid, process=process)
+
+    @classmethod
+    def _on_host(cls, host: HostFacts, processes: Sequence[ProcessDetails]) -> MemberSurvey:
         process = processes[-1] if processes else ProcessDetails(0, user="")
         path = posixpath.join(process.directory, process.arguments[-1]) if processes else f"{_CONF_DIR}/zoo.cfg"
         homes = [*(file.path for pattern in _HOMES for file in matching_files(host, pattern)), *_class_path(process)]
@@ -61,7 +122,7 @@ class MemberSurvey:
                 conf_dir = _CONF_DIR
             data_dir = _absolute(process, static.values.get("dataDir", ""))
             pid_dir = _pid_dir(host, process, data_dir)
-            myid = re.sub("[^0-9]", "", (text_of(host, f"{data_dir}/myid") or "").partition("\n")[0])
+            myid = _myid(host, data_dir)
         scripts = host.existing(PathStatus(f"{home}/bin/zkServer.sh") for home in dict.fromkeys(homes))
         homes = [script.path.removesuffix("/bin/zkServer.sh") for script in scripts if script.mode & 0o111]
         units = matching_files(host, f"/etc/systemd/system/*.wants/{UNIT}")
@@ -69,6 +130,10 @@ class MemberSurvey:
         return cls(
             process.pid, process.command, process.user, config, conf_dir, pid_dir, myid, tuple(homes), is_enabled
         )
+
+
+def _myid(host: HostFacts, data_dir: str) -> str:
+    return re.sub("[^0-9]", "", (text_of(host, f"{data_dir}/myid") or "").partition("\n")[0])
 
 
 def _absolute(process: ProcessDetails, path: str) -> str:

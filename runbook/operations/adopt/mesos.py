@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from runbook.findings import Finding
 from runbook.operations.adopt.draft import Draft, Section, needs_allow_even
-from runbook.operations.adopt.survey import HostSurvey
+from runbook.operations.adopt.survey import DaemonSurvey, number, zookeeper_url
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.resources import Value, parse_attributes, parse_resources, show
 from runbook.services.mesos.slave_info import DEFAULT_PORT, DEFAULT_PORTS
@@ -20,12 +20,17 @@ from runbook.site.schema import MesosParameters
 
 def mesos(draft: Draft) -> Section:
     """Return the section for masters and slaves. Resources that differ between slaves are set per host."""
-    masters, slaves = draft.having("mesos_master"), draft.having("mesos_slave")
-    versions = {host: survey.packages.get("mesos") for host, survey in (masters | slaves).items()}
-    users = (masters | slaves | draft.having("marathon")) or draft.having()
-    paths = {host: survey.ensemble[1] for host, survey in users.items() if survey.ensemble}
-    version = draft.common("mesos.version", versions)
-    packaging = draft.common("mesos.packaging", {host: survey.packaging for host, survey in (masters | slaves).items()})
+    masters, slaves = draft.daemons("mesos_master"), draft.daemons("mesos_slave")
+    users = [("zk", masters), ("master", slaves), ("master", draft.daemons("marathon"))]
+    urls = [(host, daemon.flag(name) or "") for name, daemons in users for host, daemon in daemons.items()]
+    urls = urls or [(host, survey.url) for host, survey in draft.having().items()]
+    paths: dict[str, str] = {}
+    for host, text in urls:
+        if url := zookeeper_url(text):
+            paths.setdefault(host, url[1])
+    version = draft.version("mesos.version", "mesos_master", "mesos_slave")
+    surveys = draft.having("mesos_master") | draft.having("mesos_slave")
+    packaging = draft.common("mesos.packaging", {host: survey.packaging for host, survey in surveys.items()})
     implied = (
         "mesosphere" if MesosParameters.model_construct(version=version or "").slave_program == SLAVE else "apache"
     )
@@ -33,33 +38,30 @@ def mesos(draft: Draft) -> Section:
         "version": version,
         "packaging": None if packaging == implied else packaging,
         "zk_path": draft.common("mesos.zk_path", paths),
-        "cluster": draft.common("mesos.cluster", _flags(masters, MASTER, "cluster", None)),
-        "master": _master(draft, masters) if masters else {},
+        "cluster": draft.common("mesos.cluster", _flags(masters, "cluster", None)),
+        "master": _master(draft, masters),
         "slave": _slave(draft, slaves) if slaves else {},
     }
 
 
-def _master(draft: Draft, masters: Mapping[str, HostSurvey]) -> Section:
-    def flag(name: str, default: str | None = None) -> str | None:
-        return draft.common(f"mesos.master.{name}", _flags(masters, MASTER, name, default))
-
+def _master(draft: Draft, masters: Mapping[str, DaemonSurvey]) -> Section:
     return {
-        "port": int(flag("port", "5050") or 0),
-        "work_dir": flag("work_dir"),
-        "log_dir": flag("log_dir"),
+        "port": number(draft.common("mesos.master.port", _flags(masters, "port", "5050"))),
+        "work_dir": _directory(draft, "mesos.master.work_dir", masters),
+        "log_dir": _directory(draft, "mesos.master.log_dir", masters),
         "allow_even": needs_allow_even(sum("mesos_master" in host.roles for host in draft.hosts)),
         "allowed_flags": draft.foreign(MASTER),
         "allowed_drop_ins": draft.drop_ins(MASTER),
     }
 
 
-def _slave(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
+def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
     def flag(name: str, default: str) -> str | None:
-        return draft.common(f"mesos.slave.{name}", _flags(slaves, SLAVE, name, default))
+        return draft.common(f"mesos.slave.{name}", _flags(slaves, name, default))
 
     return {
-        "port": int(flag("port", str(DEFAULT_PORT)) or 0),
-        "work_dir": flag("work_dir", DEFAULT_WORK_DIR),
+        "port": number(flag("port", str(DEFAULT_PORT))),
+        "work_dir": _directory(draft, "mesos.slave.work_dir", slaves, DEFAULT_WORK_DIR),
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
         **_resources(draft, slaves),
@@ -68,17 +70,21 @@ def _slave(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
     }
 
 
-def _flags(hosts: Mapping[str, HostSurvey], unit: str, name: str, default: str | None) -> dict[str, str | None]:
-    return {host: survey.daemon(unit).flag(name) or default for host, survey in hosts.items()}
+def _flags(daemons: Mapping[str, DaemonSurvey], name: str, default: str | None) -> dict[str, str | None]:
+    return {host: daemon.flag(name) or default for host, daemon in daemons.items()}
 
 
-def _resources(draft: Draft, slaves: Mapping[str, HostSurvey]) -> Section:
+def _directory(draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], default: str | None = None) -> str | None:
+    paths = _flags(daemons, name.rpartition(".")[2], default)
+    return draft.directory(name, {host: (path, daemons[host].process) for host, path in paths.items() if path})
+
+
+def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
     """Return the resources and attributes common to the slaves, and add the others to each host's entry."""
     ports: dict[str, str] = {}
     amounts: dict[str, dict[str, Value | None]] = {"cpus": {}, "mem": {}}
     attributes: dict[str, dict[str, str]] = {}
-    for host, survey in slaves.items():
-        daemon = survey.daemon(SLAVE)
+    for host, daemon in slaves.items():
         try:
             offered = parse_resources(daemon.flag("resources"))
             attributes[host] = {

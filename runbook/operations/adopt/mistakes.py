@@ -8,13 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook.facts import Unknown
+from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt import containers
 from runbook.operations.adopt.draft import Draft
+from runbook.operations.adopt.survey import DaemonSurvey
 from runbook.remote.hosts import Hosts
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, runs_docker
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, runs_docker
 from runbook.services.overview import leftovers
-from runbook.site import Site
+from runbook.site import Role, Site
 
 
 def mistakes(draft: Draft) -> Iterator[Finding]:
@@ -24,8 +26,7 @@ def mistakes(draft: Draft) -> Iterator[Finding]:
 
 def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
     """Yield host, cause, evidence and hint of each mistake."""
-    for host, survey in draft.having("mesos_slave").items():
-        slave = survey.daemon(SLAVE)
+    for host, slave in _changeable(draft, "mesos_slave").items():
         containerizers = slave.flag("containerizers") or "mesos"
         if not runs_docker(containerizers):
             hint = "set mesos.slave.containerizers: docker,mesos, and run chapter 3"
@@ -34,8 +35,8 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             evidence = f"it uses {DEFAULT_WORK_DIR}, where systemd-tmpfiles removes files while tasks run"
             hint = "run chapter 3, which sets it; that ends the slave's tasks"
             yield host, "3.2: the slave has no work_dir", evidence, hint
-    for host, survey in draft.having("marathon").items():
-        if not survey.daemon("marathon").variable("LIBPROCESS_IP"):
+    for host, marathon in _changeable(draft, "marathon").items():
+        if not marathon.variable("LIBPROCESS_IP"):
             evidence = "LIBPROCESS_IP is not set: the masters may get a loopback address"
             yield host, "4.2: Marathon has no address for the masters", evidence, "run chapter 4, which sets it"
     for host, survey in draft.having("registry").items():
@@ -48,6 +49,12 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
         if containers.is_generated(name):
             hint = "set registry_web.container to another name, and run chapter 8"
             yield host, "8.2: the web UI has a generated name", name, hint
+
+
+def _changeable(draft: Draft, role: Role) -> dict[str, DaemonSurvey]:
+    """Return the daemons that the chapters can correct. The document has set up no others."""
+    hosts = {host.name for host in draft.hosts if host.allows(role, SupportLevel.CHANGE)}
+    return {host: daemon for host, daemon in draft.daemons(role).items() if host in hosts}
 
 
 def left_behind(site: Site, hosts: Hosts) -> Iterator[Finding]:

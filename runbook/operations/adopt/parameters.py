@@ -11,31 +11,36 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Severity
 from runbook.images import UNKNOWN_SHA256
 from runbook.operations.adopt import apps, containers
 from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
-from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, without_defaults
+from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, most_common, without_defaults
 from runbook.operations.adopt.ensemble import zookeeper
 from runbook.operations.adopt.mesos import mesos
 from runbook.operations.adopt.protection import recognised
 from runbook.operations.adopt.reconciling import mismatches
-from runbook.operations.adopt.survey import HostSurvey
+from runbook.operations.adopt.survey import HostSurvey, number
 from runbook.secrets import located_references
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.apps import App, hosts_of
 from runbook.services.marathon.steps import PORT
 from runbook.services.mesos.flags import runs_docker
-from runbook.site import ROLES
+from runbook.site import ROLES, Role
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
 
 
 def parameters(discovery: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
     """Return the parameters of the cluster `name`. `running`: the apps as Marathon returned them."""
-    draft = Draft(cluster_hosts(discovery))
-    draft.findings += mismatches(discovery, draft.hosts)
+    found = cluster_hosts(discovery)
+    draft = Draft([host for host in found if host.roles], found=found)
+    draft.findings += mismatches(discovery, found)
     hosts = [{"name": host.name, "address": host.address, "roles": list(host.roles)} for host in draft.hosts]
+    if found and not hosts:
+        hosts = [{"name": found[0].name, "address": found[0].address, "roles": ["docker"]}]
+        draft.notes["hosts", "roles"] = "only a placeholder: each host needs a role, and the table has the real ones"
     draft.data = {"name": name, "ssh": access.parameters, "hosts": hosts}
     draft.data["zookeeper"] = zookeeper(draft)
     draft.data["mesos"] = mesos(draft)
@@ -56,7 +61,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
         draft.data["ssh"] = access.parameters
         for entry, host in zip(draft.data["hosts"], draft.hosts, strict=True):
             entry |= access.of_host(host.survey.login if host.survey else host.address)
-    if draft.having("marathon"):
+    if any("marathon" in host.roles for host in draft.hosts):
         draft.data["apps"] = adopted.apps  # also if empty: the default would add the document's demonstrations
     if adopted.images:
         defaults = SiteParameters.model_construct().mysql
@@ -101,61 +106,59 @@ def _syslog(draft: Draft) -> Section:
 
 
 def _marathon(draft: Draft) -> Section:
-    hosts = draft.having("marathon")
-    daemons = {host: survey.daemon("marathon") for host, survey in hosts.items()}
-    version = draft.common(
-        "marathon.version", {host: survey.packages.get("marathon") for host, survey in hosts.items()}
-    )
-    if version is None:
-        return {}
+    daemons = draft.daemons("marathon")
+    version = draft.version("marathon.version", "marathon")
     ports = {host: daemon.flag("http_port") or str(PORT) for host, daemon in daemons.items()}
-    libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items()}
+    libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items() if daemon.flags}
     port = draft.common("marathon.libprocess_port", libprocess)
     # From 1.5 on, a rollout would otherwise make the tasks run as root.
-    keeps_user = version_numbers(version) >= (1, 5) and any(
+    keeps_user = version_numbers(version or "") >= (1, 5) and any(
         daemon.flag("mesos_user") != "root" for daemon in daemons.values()
     )
-    draft.data["artifacts"] = {"marathon": _artifact(draft, hosts, version)}
+    draft.data["artifacts"] = _artifacts(draft, draft.having("marathon"), version)
     return {
         "version": version,
-        "http_port": int(draft.common("marathon.http_port", ports) or PORT),
-        "zk_path": marathon_path(hosts.values()),
-        "libprocess_port": int(port) if port else None,
+        "http_port": number(draft.common("marathon.http_port", ports)),
+        "zk_path": marathon_path(list(daemons.values())),
+        "libprocess_port": number(port) or None,
         "allowed_flags": sorted({*draft.foreign("marathon"), *(["mesos_user"] if keeps_user else [])}),
         "allowed_drop_ins": draft.drop_ins("marathon"),
     }
 
 
-def _artifact(draft: Draft, hosts: Mapping[str, HostSurvey], version: str) -> Section:
-    """Return the entry for Marathon's RPM file, with the SHA-256 of a copy on a host if there is one."""
+def _artifacts(draft: Draft, hosts: Mapping[str, HostSurvey], version: str | None) -> Section:
+    """Return the entry for Marathon's RPM file if a host has a copy. An installed Marathon needs none."""
     for host, survey in hosts.items():
         for sha256, package, other, path in survey.rpms:
             if (package, other) == ("marathon", version):
                 draft.notes["artifacts", "marathon", "file"] = f"to install it elsewhere, copy it from {host}:{path}"
-                return {"file": f"packages/{posixpath.basename(path)}", "sha256": sha256}
-    draft.notes["artifacts", "marathon", "sha256"] = (
-        "unknown: to install it elsewhere, provide the file and enter its SHA-256"
-    )
-    return {"file": f"packages/marathon-{version}.x86_64.rpm", "sha256": UNKNOWN_SHA256}
+                return {"marathon": {"file": f"packages/{posixpath.basename(path)}", "sha256": sha256}}
+    return {}
 
 
 def _docker(draft: Draft) -> Section:
     """Return the section `docker`, with the installed version: a later one would restart Docker."""
-    installed = {host: survey.docker or (None, None) for host, survey in draft.having("docker").items()}
+    hosts = [host for host in draft.hosts if "docker" in host.roles]
+    packages = {host.name: host.survey.docker[0] for host in hosts if host.survey and host.survey.docker}
+    installable = [host.name for host in hosts if host.name in packages and host.allows("docker", SupportLevel.INSTALL)]
+    package = draft.common("docker.package", {host: packages[host] for host in installable})
     return {
-        "package": draft.common("docker.package", {host: package for host, (package, _) in installed.items()}),
-        "version": draft.common("docker.version", {host: version for host, (_, version) in installed.items()}),
+        "package": package or most_common(list(packages.values())),
+        "version": draft.version("docker.version", "docker"),
         "allowed_drop_ins": draft.drop_ins("docker"),
     }
 
 
 def _docker_for_slaves(draft: Draft) -> None:
     """Give the role docker to slaves that are configured for Docker tasks, as the parameters require."""
-    if not runs_docker(_value(draft.data, "mesos.slave.containerizers")):
+    default = SiteParameters.model_construct().mesos.slave.containerizers
+    if not runs_docker(_value(draft.data, "mesos.slave.containerizers") or default):
         return
-    for entry in draft.data["hosts"]:
+    for entry, host in zip(draft.data["hosts"], draft.hosts, strict=False):
         if "mesos_slave" in entry["roles"] and "docker" not in entry["roles"]:
             entry["roles"].append("docker")
+            if host.daemon("docker").problem or not host.daemon("mesos_slave").is_known:
+                continue
             evidence = "its slave has the containerizer docker"
             draft.findings.append(Finding(entry["name"], "5.1: Docker does not run", evidence, "run chapter 5"))
 
@@ -165,8 +168,9 @@ def _containers(draft: Draft) -> dict[str, str]:
     images = {}
     for host, survey in draft.having("registry").items():
         draft.findings += containers.findings(host, survey.containers)
-    for role in ("registry", "registry_web"):
-        for survey in draft.having().values():
+    roles: tuple[Role, ...] = ("registry", "registry_web")
+    for role in roles:
+        for survey in draft.having(role).values():
             section = survey.containers.registry if role == "registry" else survey.containers.web_ui
             if role not in draft.data and section:
                 draft.data[role] = dict(section)
@@ -196,8 +200,9 @@ def _ports(draft: Draft) -> None:
                 used.add(port)
                 public |= {port} if field == ROLES[role].public_port else set()
     slaves = [host.name for host in draft.hosts if "mesos_slave" in host.roles]
-    offered = PortRanges.of_mesos(_value(draft.data, "mesos.slave.ports"))
-    if taken := sorted(used.intersection(offered)):
+    found = _value(draft.data, "mesos.slave.ports")
+    offered = PortRanges.of_mesos(found) if found else defaults.mesos.slave.ports
+    if slaves and (taken := sorted(used.intersection(offered))):
         offered -= PortRanges.of(taken)
         draft.data["mesos"]["slave"]["ports"] = str(offered)
         evidence = f"{', '.join(map(str, taken))}: Mesos offers ports to tasks without checking whether they are free"

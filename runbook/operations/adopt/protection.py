@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook.errors import SecretError
-from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, with_url
+from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey, number, with_url
 from runbook.secrets import SecretReference
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.marathon import steps as marathon
@@ -33,7 +33,7 @@ def recognised(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, dict
     daemons = [survey.daemon(name) for survey in surveys for name in (mesos.MASTER, mesos.SLAVE)]
     instances = [survey.daemon(marathon.PROGRAM) for survey in surveys]
     https = any(daemon.variable(name) in ("1", "true") for daemon in daemons for name in _SSL)
-    ports = [int(daemon.flag("https_port") or _HTTPS_PORT) for daemon in instances if _has([daemon], _KEYSTORE)]
+    ports = [number(daemon.flag("https_port")) or _HTTPS_PORT for daemon in instances if _has([daemon], _KEYSTORE)]
     switches = (_setting(daemon, name) for daemon in daemons for name in mesos.PROTECTING)
     sections: dict[str, dict[str, Any]] = {
         "mesos": {

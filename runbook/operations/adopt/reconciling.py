@@ -24,6 +24,9 @@ def mismatches(discovery: Discovery, hosts: Sequence[ClusterHost]) -> Iterator[F
     """Yield each difference between the `hosts` and the lists of members, masters, slaves and instances."""
     masters = sum("mesos_master" in host.roles for host in hosts)
     for host in hosts:
+        for role, cause in host.omitted.items():
+            hint = "add the role by hand if you can: a rollout treats the host as one that must not run this service"
+            yield Finding(host.name, "a service is not in the parameters", f"{role}: {cause}", hint)
         if host.survey:
             yield from _roles(discovery, host, host.survey)
             yield from _address(host, host.survey)
@@ -38,7 +41,10 @@ def mismatches(discovery: Discovery, hosts: Sequence[ClusterHost]) -> Iterator[F
 def _roles(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
     listed = discovery.listed_roles(survey)
     for role, title in _LISTS.items():
-        if role in listed and not survey.runs(role):
+        report = host.reports.get(role)
+        answers = report is not None and not report.problem
+        problem = survey.member.problem if role == "zookeeper" else survey.daemon(UNITS[role]).problem
+        if role in listed and not (survey.runs(role) or answers or problem):
             evidence = f"it is among {title}, but no such daemon was found running on it"
             yield Finding(host.name, _DIFFERS, evidence, f"start the daemon, or remove the host's role {role}")
         elif role in discovery.asked and role not in listed and survey.runs(role):

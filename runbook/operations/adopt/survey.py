@@ -1,26 +1,35 @@
 """What `adopt` reads on a host. Nothing is changed.
 
-Each daemon is read with the facts of the step that configures it, so the survey shows what `verify` compares.
+Each daemon is read with the facts of the step that configures it, so the survey shows what `verify` compares. A part
+that cannot be read is noted with its cause, and costs no other part.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
+from typing import TypeVar
 
 from runbook.errors import StepFailed
 from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts.daemons import ProcessSearch
+from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD
 from runbook.facts.files import FileDigest, matching_files, text_of
+from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage, RpmFile
-from runbook.facts.system import Uname
-from runbook.facts.units import NO_UNIT, Unit
+from runbook.facts.processes import Processes
+from runbook.facts.system import HostPlatform, Platform, Uname
+from runbook.facts.units import Unit
 from runbook.operations.adopt.containers import ContainerSurvey
 from runbook.operations.adopt.member import MemberSurvey
+from runbook.operations.adopt.reports import USUAL_PORTS, ServiceReport
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal
@@ -32,6 +41,8 @@ from runbook.services.overview.leftovers import rsyslog_rules
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.zookeeper.config import ServerLine
 from runbook.site import Role, Site
+
+Part = TypeVar("Part")
 
 PACKAGES = ("mesos", "marathon")
 """The packages whose versions are read, besides that of Docker."""
@@ -47,31 +58,72 @@ _LEADER_FLAGS = {MASTER: "zk", SLAVE: "master", marathon.PROGRAM: "master"}
 
 @dataclass(frozen=True)
 class DaemonSurvey:
-    """A packaged daemon on one host: whether it runs, its flags, and its drop-ins that no package installed."""
+    """A daemon on one host: whether it runs, its flags, and its drop-ins that no package installed.
+
+    `problem`: why the host does not show it. `report`: its own answer, if it was asked.
+    """
 
     running: bool = False
     flags: Flags | None = None
     drop_ins: tuple[str, ...] = ()
+    process: DaemonProcess | None = None
+    problem: str = ""
+    report: ServiceReport | None = None
 
     @classmethod
     def read(cls, step: PackagedDaemon, host: HostFacts) -> DaemonSurvey:
-        """Read the daemon of a step. Raises StepFailed if it is unknown."""
-        flags = None
-        if isinstance(step, ConfiguredDaemon):
-            flags = Flags.read(step.flags, host)
-            flags.launch.require_known()
-        drop_ins = tuple(file.name for file in step.foreign_drop_ins(host))
-        is_active = step.unit_on(host).active in ("active", "activating", "reloading")
-        return cls(is_active or bool(flags and flags.launch.process), flags, drop_ins)
+        """Read the daemon of a step. Raises the errors of the connection."""
+        daemon = cls()
+        try:
+            if isinstance(step, ConfiguredDaemon):
+                flags = Flags.read(step.flags, host)
+                if flags.launch.problem:
+                    return cls(problem=flags.launch.problem)
+                daemon = cls(bool(flags.launch.process), flags, process=flags.launch.process)
+            elif process := _docker_process(host):
+                daemon = cls(True, process=process)
+            if step.unit_on(host).active in ("active", "activating", "reloading"):
+                daemon = replace(daemon, running=True)
+            return replace(daemon, drop_ins=tuple(file.name for file in step.foreign_drop_ins(host)))
+        except StepFailed as error:
+            return replace(daemon, problem=error.message)
+
+    def reporting(self, report: ServiceReport) -> DaemonSurvey:
+        """Return the daemon with its own answer. One that answers runs, also if its process was not found."""
+        return replace(self, report=report, running=self.running or not report.problem)
+
+    @property
+    def reported(self) -> Mapping[str, str]:
+        """The flags in its own answer; none if it gave none."""
+        return self.report.flags if self.report else {}
+
+    @property
+    def is_known(self) -> bool:
+        """Whether its process, its answer or its unit shows its flags. Only then does a missing flag mean a default."""
+        return bool(self.process or self.reported or (self.flags and self.flags.launch.next_start))
 
     def flag(self, name: str) -> str | None:
-        """Return the effective value of a flag, or None. Raises StepFailed if that of a running daemon is unknown."""
-        try:
-            return self.flags.value(name) if self.flags else None
-        except StepFailed:
-            if self.running:
-                raise
-            return None  # most hosts have the files of daemons that they never run
+        """Return the value of a flag in the process, else in the daemon's answer, else in its files; or None."""
+        if self.flags and (self.process or not self.reported):
+            with suppress(StepFailed):  # see `undetermined`
+                return self.flags.value(name)
+        return self.reported.get(name)
+
+    @property
+    def undetermined(self) -> list[str]:
+        """Why flags of a running daemon that have a parameter are neither on its host nor in its answer."""
+        causes = []
+        if self.flags and self.running and not self.reported:
+            for name in sorted(self.flags.source.own):
+                try:
+                    self.flags.value(name)
+                except StepFailed as error:
+                    causes.append(error.message)
+        return causes
+
+    def host_path(self, path: str) -> str | None:
+        """Return where a path of the daemon is on its host; None if it exists only in its container."""
+        return self.process.host_path(path) if self.process else path
 
     def variable(self, name: str) -> str | None:
         """Return the value of a variable of the process or, if none runs, of its next start; None if it is not set."""
@@ -88,6 +140,12 @@ class DaemonSurvey:
         return tuple(dict.fromkeys(flag.name for flag in self.flags.foreign(frozenset()))) if self.flags else ()
 
 
+def _docker_process(host: HostFacts) -> DaemonProcess | None:
+    search = ProcessSearch(host, docker.UNIT, DAEMON_NAMES, DAEMON_WORD)
+    process = search.process()
+    return DaemonProcess(process.pid, process.user, (), {}, search.owner(process)) if process else None
+
+
 @dataclass(frozen=True)
 class HostSurvey:
     """What one host reported.
@@ -96,6 +154,7 @@ class HostSurvey:
     and what the `names` mean on it. packages: the version-release of each of PACKAGES that is installed. docker: name
     and version of Docker's package. packaging: as in `mesos.packaging`. zk: the first line of /etc/mesos/zk.
     rpms: SHA-256, package, version-release and path of each RPM file. rules: rsyslog's files for Mesos, by path.
+    ports: its listening TCP ports; None if they are unknown. unread: the cause for each part that could not be read.
     """
 
     login: str
@@ -110,35 +169,83 @@ class HostSurvey:
     zk: str = field(default="", repr=False)
     rpms: tuple[tuple[str, str, str, str], ...] = ()
     rules: Mapping[str, str] = field(default_factory=dict, repr=False)
+    platform: HostPlatform | None = None
+    ports: frozenset[int] | None = frozenset()
+    unread: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def read(cls, site: Site, login: str, host: HostFacts) -> HostSurvey:
-        """Read a host. `site` is preliminary. Raises StepFailed, and the errors of the connection."""
-        host.load([*MACHINE_FACTS, *map(InstalledPackage, PACKAGES), *map(Unit, UNITS.values())])
-        packages = {package.name: package.version for package in host.existing(map(InstalledPackage, PACKAGES))}
-        slave_command = (host.value(Unit(SLAVE)) or NO_UNIT).properties.get("ExecStart", "")
-        packaging = "apache" if "mesos-init-wrapper agent" in slave_command else "mesosphere"
+        """Read a host. `site` is preliminary. Raises errors of the connection, and StepFailed if it shows nothing."""
+        first = [Platform(), ListeningSockets(), Processes(), *map(InstalledPackage, PACKAGES)]
+        host.load([*MACHINE_FACTS, *first, *map(Unit, UNITS.values())])
+        if isinstance(host[Processes()], Unknown):
+            host.need(Uname())
+        unread: dict[str, str] = {}
+
+        def part(name: str, read: Callable[[HostFacts], Part], otherwise: Part) -> Part:
+            try:
+                return read(host)
+            except StepFailed as error:
+                unread.setdefault(name, error.message)
+                return otherwise
+
+        hostname = part("name and addresses", lambda host: host.need(Uname()).hostname, login.replace(".", "-"))
+        only_login = MachineReport(normal(hostname), login, (login,) if is_numeric(login) else (), (), {})
+        packages = part("packages", _packages, {})
+        slave_unit = host[Unit(SLAVE)]  # if it is unknown, that is the problem of the daemon
+        is_apache = isinstance(slave_unit, Found) and "wrapper agent" in slave_unit.value.properties.get(
+            "ExecStart", ""
+        )
+        packaging = "apache" if is_apache else "mesosphere"
         # Each daemon is read from the files that the host's packages use.
         installed = {
             "mesos": site.mesos.model_copy(update={"packaging": packaging}),
             "marathon": site.marathon.model_copy(update={"version": packages.get("marathon", site.marathon.version)}),
         }
         steps = daemon_steps(site.model_copy(update=installed))
-        report = cls(
+        platform = part("system", lambda host: host.need(Platform()), None)
+        has_rpm = platform is not None and platform.package_manager == "rpm" and "packages" not in unread
+        survey = cls(
             login,
-            host.need(Uname()).hostname,
-            MachineReport.read(host),
+            hostname,
+            part("name and addresses", MachineReport.read, only_login),
             daemons={unit: DaemonSurvey.read(step, host) for unit, step in steps.items()},
             member=MemberSurvey.read(host),
             containers=ContainerSurvey.read(host),
             packages=packages,
-            docker=installed_docker(host),
+            docker=part("packages", installed_docker, None),
             packaging=packaging,
-            zk=(text_of(host, "/etc/mesos/zk") or "").partition("\n")[0],
-            rpms=tuple(_rpm_files(host)),
-            rules={file.path: file.text for file in rsyslog_rules(host, "mesos")},
+            zk=part("/etc/mesos/zk", lambda host: text_of(host, "/etc/mesos/zk") or "", "").partition("\n")[0],
+            rpms=part("RPM files", lambda host: tuple(_rpm_files(host)), ()) if has_rpm else (),
+            rules=part("rules of rsyslog", _rules, {}),
+            platform=platform,
+            ports=_ports(host),
+            unread=unread,
         )
-        return replace(report, machine=MachineReport.read(host, report.names))
+        resolved = part("name and addresses", partial(MachineReport.read, names=survey.names), survey.machine)
+        return replace(survey, machine=resolved)
+
+    def probed(self, site: Site) -> HostSurvey:
+        """Return the survey with the daemons that answer at their usual ports, although no process was found."""
+        daemons, member = dict(self.daemons), self.member
+        for role, ports in USUAL_PORTS.items():
+            for port in ports:
+                if self.runs(role) or (self.ports is not None and port not in self.ports):
+                    continue
+                report = ServiceReport.ask(site, role, [self.login], port)
+                if report.problem:
+                    continue
+                if role == "zookeeper":
+                    member = member.reporting(report)
+                else:
+                    daemons[UNITS[role]] = self.daemon(UNITS[role]).reporting(report)
+        return replace(self, daemons=daemons, member=member)
+
+    @property
+    def problems(self) -> list[str]:
+        """Why daemons that may run here could not be read."""
+        causes = (self.member.problem, *(daemon.problem for daemon in self.daemons.values()))
+        return list(dict.fromkeys(filter(None, causes)))
 
     def daemon(self, name: str) -> DaemonSurvey:
         """Return a daemon by the name of its unit."""
@@ -156,7 +263,16 @@ class HostSurvey:
 
     def runs(self, role: Role) -> bool:
         """Return whether the daemon of a role runs. The roles that are containers have none."""
-        return bool(self.member.pid) if role == "zookeeper" else self.daemon(UNITS.get(role, "")).running
+        return self.member.running if role == "zookeeper" else self.daemon(UNITS.get(role, "")).running
+
+    def port(self, role: Role) -> int:
+        """Return the port at which the daemon of a role serves clients."""
+        if role == "zookeeper":
+            in_lines = (str(server.client_port) for server in self.servers.values() if server.client_port)
+            port = self.member.config.values.get("clientPort") or next(in_lines, None)
+        else:
+            port = self.daemon(UNITS[role]).flag("http_port" if role == "marathon" else "port")
+        return number(port) or USUAL_PORTS[role][0]
 
     @cached_property
     def servers(self) -> Mapping[int, ServerLine]:
@@ -178,8 +294,8 @@ class HostSurvey:
 
     @property
     def fixed_masters(self) -> list[str]:
-        """The masters that daemons name directly, and not through ZooKeeper."""
-        return [without_port(flag) for flag in self.leader_flags if re.fullmatch(r"[\w.-]+:\d+", flag)]
+        """The masters (`host:port`) that daemons name directly, and not through ZooKeeper."""
+        return [flag for flag in self.leader_flags if re.fullmatch(r"[\w.-]+:\d+", flag)]
 
     @property
     def advertised(self) -> list[str]:
@@ -191,7 +307,7 @@ class HostSurvey:
     @property
     def names(self) -> list[str]:
         """The names of hosts in this host's settings."""
-        addresses = [self.login, *self.advertised, *self.clients_of, *self.fixed_masters]
+        addresses = [self.login, *self.advertised, *self.clients_of, *map(without_port, self.fixed_masters)]
         addresses += (server.addresses[0][0] for server in self.servers.values())
         addresses += map(without_port, self.ensemble[0] if self.ensemble else ())
         return [address for address in addresses if not is_numeric(address)]
@@ -210,6 +326,11 @@ class HostSurvey:
         return zookeeper_url(self.url)
 
 
+def number(text: str | None) -> int | None:
+    """Return the number in the value of a setting; None if it has none."""
+    return int(text) if text and text.isdecimal() else None
+
+
 def without_port(address: str) -> str:
     """Return the host of `host:port`."""
     return address.rpartition(":")[0] or address
@@ -219,6 +340,21 @@ def with_url(surveys: Iterable[HostSurvey]) -> list[HostSurvey]:
     """Return the hosts whose URL of ZooKeeper counts. A URL that no daemon uses may be stale, so it comes last."""
     hosts = [host for host in surveys if host.ensemble]
     return [host for host in hosts if host.leader_flags] or hosts
+
+
+def _packages(host: HostFacts) -> dict[str, str]:
+    return {package.name: package.version for package in host.existing(map(InstalledPackage, PACKAGES))}
+
+
+def _rules(host: HostFacts) -> dict[str, str]:
+    return {file.path: file.text for file in rsyslog_rules(host, "mesos")}
+
+
+def _ports(host: HostFacts) -> frozenset[int] | None:
+    sockets = host[ListeningSockets()]
+    if not isinstance(sockets, Found):
+        return None
+    return frozenset(socket.port for socket in sockets.value if socket.protocol == "tcp")
 
 
 def _rpm_files(host: HostFacts) -> Iterator[tuple[str, str, str, str]]:

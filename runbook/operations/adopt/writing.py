@@ -32,11 +32,13 @@ MOST_IN_YAML = 20
 
 
 def text(data: Section, notes: Mapping[Location, str]) -> str:
-    """Return the content of the parameter file. `notes`: comments above single values, by location."""
+    """Return the content of the parameter file. `notes`: comments by location; that of `()` follows the header."""
     parts = [HEADER.format(name=data["name"])]
+    if preface := notes.get(()):
+        parts.append("".join(f"# {line}".rstrip() + "\n" for line in preface.splitlines()))
     for name in (name for name in SiteParameters.model_fields if name in data):
         section = CommentedMap({name: _commented(data[name], _model(SiteParameters, name), (name,), notes)})
-        description = description_of(SiteParameters, name)
+        description = notes.get((name,)) or description_of(SiteParameters, name)
         if isinstance(data[name], dict | list):
             heading = "".join(f"# {line}\n" for line in textwrap.wrap(description, WIDTH - 2))
         else:

@@ -198,6 +198,7 @@ class FrameworkRecord(msgspec.Struct, frozen=True):
     failover_timeout: float | None = None
     registered_time: float | None = None
     used_resources: MesosAmounts = MesosAmounts()
+    webui_url: str | None = None
 
     def __post_init__(self) -> None:
         for task in self.all_tasks:

@@ -31,6 +31,7 @@ from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.mistakes import mistakes
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import HostSurvey, zookeeper_url
+from runbook.operations.adopt.workload import Workload
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.secrets import references
@@ -210,13 +211,13 @@ def test_differences_name_the_hosts_that_share_them() -> None:
 def test_a_site_without_slaves_has_none_compared() -> None:
     site = Site.parse(DEFAULTS + IMAGES, PATH)
     hosts = tuple(host.model_copy(update={"roles": ("zookeeper",)}) for host in site.hosts)
-    assert "3.2" not in dict(_calls(site.model_copy(update={"hosts": hosts}), Mock()))
+    assert "3.2" not in dict(_calls(site.model_copy(update={"hosts": hosts}), Mock(), {}))
 
 
 def test_the_container_of_a_registry_with_tls_is_compared() -> None:
     tls = "registry: {security: tls, tls: {certificate: c.pem, key: k.pem, ca: ca.pem}}\n"
     hosts = Mock()
-    dict(_calls(Site.parse(DEFAULTS.replace(", registry_web", "") + IMAGES + tls, PATH), hosts))["7.3"]()
+    dict(_calls(Site.parse(DEFAULTS.replace(", registry_web", "") + IMAGES + tls, PATH), hosts, {}))["7.3"]()
     assert "container registry" in [step.label for step in hosts.having().apply.call_args.args[0]]
 
 
@@ -224,7 +225,7 @@ def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.
     site, hosts, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(), Mock(), Mock()
     monkeypatch.setattr("runbook.operations.adopt.differences.running_members", lambda *_: {"node1": member})
     monkeypatch.setattr("runbook.services.zookeeper.steps.service", service)
-    next(call for section, call in _calls(site, hosts) if section == "1.2")()
+    next(call for section, call in _calls(site, hosts, {}) if section == "1.2")()
     hosts.having().apply.call_args.args[0](site.hosts[0])
     service.assert_called_once_with(site, member.settings(), hosts=hosts.having())
 
@@ -376,7 +377,7 @@ def test_the_home_of_zookeeper_may_be_above_its_configuration() -> None:
 
 
 def test_containers_that_cannot_be_read_are_named() -> None:
-    (finding,) = _unanswered(discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), [])
+    (finding,) = _unanswered(discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), Workload())
     assert (finding.subject, finding.cause) == ("198.51.100.11", "the containers could not be read")
     assert HUNG.cause in finding.evidence
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -10,11 +10,12 @@ import pytest
 from adopted_hosts import STEPS
 from model_host import ModelHost
 
-from runbook.errors import ServiceError
 from runbook.operations.adopt import discovery
 from runbook.operations.adopt.draft import Draft
+from runbook.operations.adopt.listing import ClusterLists, ListedDaemon
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.parameters import parameters
+from runbook.operations.adopt.reports import ServiceReport
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
 from runbook.remote.hosts import Hosts
 from runbook.services.common.machines import MachineReport
@@ -66,12 +67,14 @@ class Network:
     def machines(self, hosts: Hosts, names: Iterable[str] = ()) -> dict[str, Any]:
         return {host.address: self.reachable[host.address].machine for host in hosts if host.address in self.reachable}
 
-    def lists(self, site: Site, path: str) -> Iterator[tuple[str, list[tuple[str, str]]]]:
+    def lists(self, site: Site, path: str | None, masters: list[str], *, has_members: bool) -> ClusterLists:
         assert path == "/shop"
-        yield "mesos_master", [(ip, ip) for ip in self.masters]
+        lists = ClusterLists({"mesos_master": [ListedDaemon(ip, ip, 5050) for ip in self.masters]})
         if self.slaves is None:
-            raise ServiceError("the master is silent")
-        yield "mesos_slave", [(ip, ip) for ip in self.slaves]
+            lists.problems.append("the master is silent")
+        else:
+            lists.daemons["mesos_slave"] = [ListedDaemon(ip, ip, 5051) for ip in self.slaves]
+        return lists
 
 
 @pytest.fixture
@@ -79,7 +82,8 @@ def network(monkeypatch: pytest.MonkeyPatch) -> Network:
     network = Network()
     monkeypatch.setattr(discovery, "survey", network.survey)
     monkeypatch.setattr(discovery, "machines", network.machines)
-    monkeypatch.setattr(discovery, "_lists", network.lists)
+    monkeypatch.setattr(discovery, "read_lists", network.lists)
+    monkeypatch.setattr(ServiceReport, "ask", lambda *_: ServiceReport(problem="no route"))
     return network
 
 
@@ -153,12 +157,11 @@ def test_a_quorum_that_suggests_more_masters_is_named(network: Network) -> None:
     assert problems(adopted(IPS[0])) == [("node1", "its quorum is 2, and the majority of the masters found is 1 of 1")]
 
 
-@pytest.mark.parametrize(("url", "problem"), [("", "is silent"), ("192.0.2.1:5050", "has a URL of ZooKeeper")])
-def test_lists_that_could_not_be_asked_are_named(network: Network, url: str, problem: str) -> None:
-    network.lay_out(IPS, url=url)
+def test_lists_that_could_not_be_asked_are_named(network: Network) -> None:
+    network.lay_out(IPS)
     network.slaves = None
     found = discovery.discover(IPS[:1], discovery.Access())
-    assert [text.endswith(problem) for text in found.problems] == [True]
+    assert list(found.problems) == ["the master is silent"]
     assert "mesos_slave" not in found.asked
 
 

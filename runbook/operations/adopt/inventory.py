@@ -1,0 +1,222 @@
+"""The table beside the parameters: the services found, what could not be asked, and what the runbook can do."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterable, Iterator
+from dataclasses import astuple, dataclass, replace
+
+import pandas as pd
+
+from runbook.facts.system import DaemonSupport, SupportLevel
+from runbook.operations.adopt.apps import mysql_id
+from runbook.operations.adopt.discovery import Discovery, is_address
+from runbook.operations.adopt.draft import ClusterHost, Draft
+from runbook.operations.adopt.survey import UNITS
+from runbook.operations.adopt.workload import Workload
+from runbook.operations.adopt.writing import WIDTH
+from runbook.secrets import mask
+from runbook.services.marathon.apps import App, image_of
+from runbook.services.marathon.temporary import is_temporary
+from runbook.site import ROLES, Role, Site
+from runbook.views.tables import Table
+from runbook.wording import plural
+
+UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True)
+class FoundService:
+    """A service on a host, or of the whole cluster if `host` is empty.
+
+    `service`: a role, or `system`, `apps`, `mysql` or `frameworks`. `found`: its version, or what else was found;
+    `unknown` if that could not be asked. `unasked`: what could not be asked, and why. `support`: None if it is not
+    known, or if the row is no daemon.
+    """
+
+    host: str
+    service: str
+    found: str
+    started_by: str = ""
+    unasked: str = ""
+    support: DaemonSupport | None = None
+
+    @property
+    def can(self) -> str:
+        """What the runbook can do for the service, and why not more."""
+        if self.support is None:
+            return ""
+        return f"{self.support.level} ({self.support.cause})" if self.support.cause else str(self.support.level)
+
+
+@dataclass(frozen=True)
+class ServiceInventory:
+    """The services of a cluster, host by host."""
+
+    rows: tuple[FoundService, ...] = ()
+
+    def __iter__(self) -> Iterator[FoundService]:
+        return iter(self.rows)
+
+    @property
+    def can_verify(self) -> bool:
+        """Whether `verify` can compare ZooKeeper, Mesos or Marathon on any host."""
+        daemons = (row for row in self.rows if row.service == "zookeeper" or row.service in UNITS.keys() - {"docker"})
+        return any(row.support and row.support.level >= SupportLevel.CHANGE for row in daemons)
+
+    def _merged(self) -> list[FoundService]:
+        """Return the rows by service. Those that differ only in their host are one."""
+        hosts: dict[FoundService, list[str]] = {}
+        services = ["system", *ROLES, *(row.service for row in self.rows)]
+        for row in sorted(self.rows, key=lambda row: services.index(row.service)):
+            hosts.setdefault(replace(row, host=""), []).append(row.host)
+        return [replace(row, host=", ".join(filter(None, names))) for row, names in hosts.items()]
+
+    @property
+    def table(self) -> Table:
+        """The services as a table."""
+        cells = [(*astuple(row)[:4], row.can, row.unasked) for row in self._merged()]
+        frame = pd.DataFrame(cells, columns=["host", "service", "found", "started by", "the runbook can", "not asked"])
+        return Table(frame.loc[:, (frame != "").any()], "services")
+
+    @property
+    def text(self) -> str:
+        """The services as lines for a comment."""
+        lines = ["The services when this file was written:"]
+        for row in self._merged():
+            title = f"{row.service} on {row.host}" if row.host else row.service
+            started_by = row.started_by and f", started by {row.started_by}"
+            lines += _wrapped(f"{title}: {row.found}{started_by}", 2)
+            for name, text in (("the runbook can", row.can), ("NOT ASKED", row.unasked)):
+                lines += _wrapped(f"{name}: {text}", 6) if text else ()
+        return "\n".join(lines)
+
+
+def _wrapped(text: str, indent: int) -> list[str]:
+    printable = "".join(character if character.isprintable() else " " for character in text)
+    blanks = " " * indent
+    return textwrap.wrap(printable, WIDTH - 2, initial_indent=blanks, subsequent_indent=f"{blanks}  ")
+
+
+def inventory(discovery: Discovery, draft: Draft, site: Site, workload: Workload) -> ServiceInventory:
+    """Return the services of a cluster. `site`: its parameters."""
+    rows = [row for host in draft.found for row in _of_host(discovery, host)]
+    rows += _without_role(discovery, draft)
+    rows += _of_cluster(discovery, draft, site, workload)
+    return ServiceInventory(tuple(rows))
+
+
+def _of_host(discovery: Discovery, host: ClusterHost) -> Iterator[FoundService]:
+    survey = host.survey
+    if survey is None:
+        yield FoundService(
+            host.name, "system", UNKNOWN, unasked=_joined([f"SSH: {discovery.unreachable[host.address]}"])
+        )
+    else:
+        platform = survey.platform
+        manager = platform and (platform.package_manager or "no package manager")
+        name = f"{platform.name}, {manager}, {'' if platform.has_systemd else 'no '}systemd" if platform else UNKNOWN
+        yield FoundService(host.name, "system", name, unasked=_joined(map(": ".join, survey.unread.items())))
+    for role, facts in ROLES.items():
+        if role in host.roles or role in host.omitted:
+            yield _container(host, role) if facts.created_in else _daemon(host, role)
+        elif not facts.created_in and role not in discovery.asked and (problem := _problem(host, role)):
+            yield FoundService(host.name, role, UNKNOWN, unasked=_joined([f"whether it runs: {problem}"]))
+
+
+def _problem(host: ClusterHost, role: Role) -> str:
+    return host.member.problem if role == "zookeeper" else host.daemon(role).problem
+
+
+def _daemon(host: ClusterHost, role: Role) -> FoundService:
+    process, report, problem = host.process(role), host.reports.get(role), _problem(host, role)
+    if process is None and host.survey is None:
+        problem = "SSH did not reach the host"
+    elif process is None and not problem and report and not report.problem:
+        problem = "it answers, but no process on the host was recognised as it"
+    unasked = [f"its process and files: {problem}"] if problem else []
+    if report and report.problem:
+        unasked.append(f"its API: {report.problem}")
+    if role == "docker" and host.survey and not problem:
+        unasked.append(host.survey.containers.problem)
+    if role != "zookeeper":
+        unasked += host.daemon(role).undetermined[:1]
+    if process is None:
+        started_by = UNKNOWN if problem else "nothing: it is stopped"
+    elif process.container:
+        started_by = f"container {process.container}"
+    else:
+        started_by = f"{process.unit}.service" if process.unit else "no unit"
+    found = _with_omission(host, role, host.version(role) or UNKNOWN)
+    return FoundService(host.name, role, found, started_by, _joined(unasked), host.support(role))
+
+
+def _container(host: ClusterHost, role: Role) -> FoundService:
+    assert host.survey is not None
+    containers = host.survey.containers
+    section = (containers.registry if role == "registry" else containers.web_ui) or {}
+    found = _with_omission(host, role, section["image"])
+    return FoundService(host.name, role, found, f"container {section['container']}", support=host.support(role))
+
+
+def _with_omission(host: ClusterHost, role: Role, found: str) -> str:
+    return f"{found} (not in the parameters: {host.omitted[role]})" if role in host.omitted else found
+
+
+def _without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
+    """Yield what was named or listed, and has no entry under `hosts`."""
+    described = {host.survey.login if host.survey else host.address for host in draft.found}
+    for address, reason in discovery.unreachable.items():
+        if address not in described:
+            yield FoundService(address, "system", UNKNOWN, unasked=_joined([f"SSH: {reason}"]))
+    for survey in discovery.surveys:
+        if survey.login not in described:
+            yield FoundService(survey.login, "system", "no service was found", unasked=_joined(survey.problems))
+    unplaced = [*discovery.unplaced]
+    unplaced += (
+        (role, address) for address, roles in discovery.announced.items() if not is_address(address) for role in roles
+    )
+    for role, address in unplaced:
+        yield FoundService("", role, UNKNOWN, unasked=f"it is listed as {address}, which does not identify a host")
+
+
+def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Workload) -> Iterator[FoundService]:
+    if discovery.problems:
+        yield FoundService("", "further hosts", UNKNOWN, unasked=_joined(discovery.problems))
+    if not any("registry" in host.roles for host in draft.found):
+        hidden = [host.name for host in draft.found if host.survey is None or host.survey.containers.problem]
+        unasked = f"the containers of {', '.join(hidden)}" if hidden else ""
+        yield FoundService("", "registry", UNKNOWN if hidden else "none on these hosts", unasked=unasked)
+    if workload.problem:
+        yield FoundService("", "apps", UNKNOWN, unasked=_joined([workload.problem]))
+        yield FoundService("", "mysql", UNKNOWN, unasked="it would be one of the apps")
+    else:
+        database = _database(workload)
+        apps = [app for app in workload.apps if not is_temporary(app) and app is not database]
+        found = f"{plural(len(apps), 'app')} besides MySQL" if database else plural(len(apps), "app")
+        if (left_out := len(apps) - len(draft.data.get("apps", ()))) > 0:
+            found += f"; {left_out} not in the parameters"
+        if workload.pods:
+            found += f"; {plural(len(workload.pods), 'pod')}, not in the parameters"
+        yield FoundService("", "apps", found)
+        if database is None:
+            yield FoundService("", "mysql", "none among the apps")
+        else:
+            yield FoundService(site.mysql.host or "", "mysql", image_of(database), f"app {database['id']}")
+    if discovery.frameworks is None:
+        yield FoundService("", "frameworks", UNKNOWN, unasked="no leading master answered")
+    elif discovery.frameworks:
+        yield FoundService("", "frameworks", f"{', '.join(discovery.frameworks)} (not in the parameters)")
+    else:
+        yield FoundService("", "frameworks", "none besides Marathon")
+
+
+def _database(workload: Workload) -> App | None:
+    database = mysql_id(workload.apps)
+    return next((app for app in workload.apps if app["id"] == database), None)
+
+
+def _joined(causes: Iterable[str]) -> str:
+    """Return causes on one line, without their hints and secrets."""
+    lines = (cause.partition("\n  hint: ")[0].replace("\n", " ") for cause in causes if cause)
+    return mask("; ".join(lines))
