@@ -38,7 +38,7 @@ def missing_files(
     """Yield a problem for each file that is needed for `roles` but unusable.
 
     A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256.
-    `skip_unknown`: leave out the files with `UNKNOWN_SHA256`.
+    `skip_unknown`: leave out the files with `UNKNOWN_SHA256`, and Marathon's RPM file if it is not declared.
     """
     from runbook.site import zookeeper_archive  # imports tarfile, which loading a site does not need
 
@@ -50,7 +50,7 @@ def missing_files(
         name, declared = site.value(field), getattr(site, section)
         if role in present and name in declared:
             needed[section, name] = declared[name]
-        elif role in present and field not in OPTIONAL:
+        elif role in present and field not in OPTIONAL and not (skip_unknown and role == "marathon"):
             yield file.problem(field, *undeclared(section, declared, name))
     for location, upload in needed.items():
         if skip_unknown and upload.sha256 == UNKNOWN_SHA256:

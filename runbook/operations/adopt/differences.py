@@ -67,8 +67,9 @@ def _calls(
 ) -> Iterator[tuple[str, Callable[[], ApplyResult]]]:
     """Yield the sections whose steps are compared, each with the call that compares them."""
 
-    def compared(*roles: Role) -> list[str]:
-        return [host.name for role in roles for host in site.having(role) if host.name not in skipped.get(role, ())]
+    def compared(*roles: str) -> list[str]:
+        daemons = ((host.name, role) for host in site.hosts for role in host.roles if role in roles)
+        return [name for name, role in daemons if name not in skipped.get(role, ())]
 
     def having(role: Role) -> Hosts:
         return hosts.having(role).only(*compared(role)) if skipped.get(role) else hosts.having(role)

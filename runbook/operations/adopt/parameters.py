@@ -165,7 +165,7 @@ def _docker_for_slaves(draft: Draft) -> None:
 
 def _containers(draft: Draft) -> dict[str, str]:
     """Add the registry and its web UI. Return the tags of their images."""
-    images = {}
+    images: dict[str, str] = {}
     for host, survey in draft.having("registry").items():
         draft.findings += containers.findings(host, survey.containers)
     roles: tuple[Role, ...] = ("registry", "registry_web")

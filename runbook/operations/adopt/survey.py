@@ -191,7 +191,7 @@ class HostSurvey:
 
         hostname = part("name and addresses", lambda host: host.need(Uname()).hostname, login.replace(".", "-"))
         only_login = MachineReport(normal(hostname), login, (login,) if is_numeric(login) else (), (), {})
-        packages = part("packages", _packages, {})
+        packages = part("packages", _packages, dict[str, str]())
         slave_unit = host[Unit(SLAVE)]  # if it is unknown, that is the problem of the daemon
         is_apache = isinstance(slave_unit, Found) and "wrapper agent" in slave_unit.value.properties.get(
             "ExecStart", ""

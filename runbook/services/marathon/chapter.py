@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -46,7 +46,6 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
-from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Rpm, saved
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
@@ -104,7 +103,7 @@ class MarathonChapter(ChapterWithApps):
 
         Another version is an upgrade behind the gate `upgrade`: each instance gets the package and restarts as in 4.2.
         Raises ParameterError, before any host is changed, if the file is missing or has the wrong SHA-256. A file
-        whose SHA-256 is not known yet is needed only if a host lacks this version.
+        that is not declared, or whose SHA-256 is not known yet, is needed only if a host lacks this version.
         """
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
             self.site.check_files(["marathon"], skip_unknown=self._is_inherited())
@@ -115,13 +114,9 @@ class MarathonChapter(ChapterWithApps):
         return self.members.apply([*needed, step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
 
     def _is_inherited(self) -> bool:
-        """Return whether the RPM file was never provided, and every host has its version already."""
-        marathon = self.site.marathon
-        artifact = self.site.artifacts.get(marathon.artifact)
-        if artifact is None or artifact.sha256 != UNKNOWN_SHA256:
-            return False
-        packages = self.members.selected().ask(InstalledPackage(marathon.package)).values()
-        return all(isinstance(package, Found) and package.value.version == marathon.version for package in packages)
+        """Return whether the RPM file was never provided, and every host has Marathon already."""
+        answers = self.members.selected().examine(partial(steps.needs_no_file, self.site))
+        return all(answer is True for answer in answers.values())
 
     @section("4.1 versions", "Installed versions")
     def installed(self) -> Table:

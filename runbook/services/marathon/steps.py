@@ -17,12 +17,15 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
+from runbook.facts import Found, HostFacts
 from runbook.facts.daemons import replaced_libraries
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import PathStatus
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.system import Platform
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences
 from runbook.remote.engine.step import Change, Step, host_of
@@ -41,6 +44,8 @@ from runbook.services.marathon.apps import minor_version
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site
+from runbook.site.files import UNKNOWN_SHA256
+from runbook.site.schema import ArtifactParameters
 from runbook.steps import Absent, Directory, File, Lines, Rpm
 from runbook.steps.files import shell_variables
 from runbook.steps.services import starts
@@ -72,11 +77,27 @@ def install(site: Site, order: UpgradeOrder | None = None) -> Rpm:
     """Return the step that installs the package from its RPM file (4.1).
 
     Replacing another version is an upgrade, with the preconditions of `order`.
-    Raises ParameterError if the file is not declared under `artifacts`.
+    Without an entry under `artifacts`, the step only accepts the installed package.
     """
-    artifact = site.artifact(site.marathon.artifact)
+    unknown = ArtifactParameters.model_construct(file=Path(f"{site.marathon.artifact}.rpm"), sha256=UNKNOWN_SHA256)
+    artifact = site.artifacts.get(site.marathon.artifact, unknown)
     order = order or UpgradeOrder(site, "marathon")
     return MarathonPackage(site.marathon.package, site.marathon.version, artifact.file, artifact.sha256, order=order)
+
+
+def needs_no_file(site: Site, host: HostFacts) -> bool:
+    """Return whether a host has Marathon without an RPM file from this machine, and no step would install one.
+
+    That is so for the RPM in the parameters' version, and for any Marathon that does not come from an RPM.
+    """
+    artifact = site.artifacts.get(site.marathon.artifact)
+    if artifact is not None and artifact.sha256 != UNKNOWN_SHA256:
+        return False
+    package, platform = host[InstalledPackage(site.marathon.package)], host[Platform()]
+    if not isinstance(package, Found):
+        return flag_source(site).query.read(host).process is not None
+    has_other_packages = isinstance(platform, Found) and platform.value.package_manager != "rpm"
+    return has_other_packages or package.value.version == site.marathon.version
 
 
 def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:

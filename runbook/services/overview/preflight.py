@@ -16,9 +16,10 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import Problem
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
+from runbook.services.marathon.steps import needs_no_file
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import ask
-from runbook.site import Site
+from runbook.site import ROLES, Site
 from runbook.views.tables import Table
 from runbook.wording import plural
 
@@ -124,8 +125,11 @@ def run(site: Site, hosts: Hosts | None = None) -> Preflight:
     try:
         reports = run_concurrently(lambda host: ask(site, host, connected), site.hosts, name="preflight")
         checks = evaluate(site, reports)
+        instances = [report for report in reports if "marathon" in report.host.roles]
+        is_installed = all(report.output.ok and needs_no_file(site, report.facts) for report in instances)
     finally:
         if hosts is None:
             connected.close()
-    problems = (*site.missing_files(), *site.missing_secrets())
+    roles = [role for role in ROLES if role != "marathon" or not is_installed]
+    problems = (*site.missing_files(roles), *site.missing_secrets())
     return Preflight(site.name, problems, checks, tuple(site.without_effect()))
