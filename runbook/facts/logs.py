@@ -11,6 +11,9 @@ from dataclasses import dataclass, field
 from runbook.facts.fact import Fetched, Missing, SingleFact, Unknown
 from runbook.facts.paths import FILE_SYSTEM
 
+SYSTEM_LOGS = ("/var/log/messages", "/var/log/syslog")
+"""The general log of syslog on CentOS, and on Debian and Ubuntu."""
+
 _ABSENT = "No such file or directory"
 _NO_ENTRY = "Failed to get data: Cannot assign requested address"
 """What 219-19 prints with `-o cat` if no entry matches. Its status is 1 then, with any format."""

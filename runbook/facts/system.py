@@ -13,6 +13,7 @@ from runbook.facts.dpkg import CHOOSE_MANAGER
 from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.files import FileText, text_of
 from runbook.facts.host import HostFacts
+from runbook.facts.units import NO_MANAGER
 
 _YES = {"yes": True, "no": False}
 
@@ -43,9 +44,10 @@ class Platform(SingleFact[HostPlatform]):
 
     program = "the host for its system"
     # /run/systemd/system is the test of sd_booted(3). A host with another init may have systemctl too.
-    script = f"""{CHOOSE_MANAGER}init=other
-if command -v systemctl >/dev/null; then
-  if [ -d /run/systemd/system ] || systemctl show-environment >/dev/null 2>&1; then init=systemd; fi
+    script = f"""{CHOOSE_MANAGER}init=systemd
+if ! command -v systemctl >/dev/null; then init=other
+elif [ ! -d /run/systemd/system ]; then
+  ! LC_ALL=C systemctl show-environment 2>&1 | grep -qE '{NO_MANAGER}' || init=other
 fi
 echo "$manager $init"; [ ! -e /etc/os-release ] || exec cat /etc/os-release"""
 

@@ -10,10 +10,26 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
-from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact
+from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.facts.lines import facts
 
 _SYSTEMD = "systemd"
+NO_MANAGER = "not been booted with systemd|Failed to get D-Bus connection|Failed to connect to bus"
+"""A pattern for what systemctl prints if another init runs."""
+
+
+def _systemctl(arguments: str) -> str:
+    """Return the script of a fact that can tell a host without systemd, also if that has the program systemctl."""
+    return (
+        "command -v systemctl >/dev/null || { echo none; exit; }\n"
+        f"systemctl {arguments} || {{ status=$?; [ -d /run/systemd/system ] || echo unbooted; exit $status; }}"
+    )
+
+
+def _lacks_systemd(fetched: Fetched) -> bool:
+    if fetched.status:
+        return fetched.out.strip() == "unbooted" and re.search(NO_MANAGER, fetched.err) is not None
+    return fetched.out.strip() == "none"
 
 
 @dataclass(frozen=True)
@@ -57,14 +73,14 @@ class Unit(Fact[UnitState]):
 
     program = _SYSTEMD
     # No property is named: 219-78 gives up at one that a unit lacks, such as the MainPID of a timer.
-    script = 'command -v systemctl >/dev/null || { echo none; exit; }\nexec systemctl show -- "$@"'
+    script = _systemctl('show -- "$@"')
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[UnitState]]:
+        if _lacks_systemd(fetched):
+            return dict.fromkeys(asked, Missing())
         if fetched.status:
             return {}
-        if fetched.out.strip() == "none":  # a host without systemd
-            return dict.fromkeys(asked, Missing())
         # Only the order tells which paragraph belongs to an alias. A value may contain an empty line.
         paragraphs = fetched.out.strip().split("\n\n") if len(asked) > 1 else [fetched.out]
         return {fact: _unit(dict(facts(text))) for fact, text in zip(asked, paragraphs, strict=True)}
@@ -106,12 +122,17 @@ class Enablement(SingleFact[str]):
 
 
 class ManagerEnvironment(SingleFact[Mapping[str, str]]):
-    """The variables that systemd passes to every unit; PATH is always among them."""
+    """The variables that systemd passes to every unit; PATH is always among them. There are none without systemd."""
 
     program = _SYSTEMD
-    script = "exec systemctl show-environment"
+    script = _systemctl("show-environment")
+    statuses = (0, 1)
 
-    def read(self, fetched: Fetched) -> Mapping[str, str]:
+    def read(self, fetched: Fetched) -> Mapping[str, str] | Unknown:
+        if _lacks_systemd(fetched):
+            return {}
+        if fetched.status:
+            return fetched.failure(_SYSTEMD)
         if not (variables := facts(fetched.out)):
             raise ValueError("no variable is listed")
         return _Variables(variables)

@@ -20,10 +20,10 @@ from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, text_of
 from runbook.paths import RECORD_VARIABLE
-from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.checks import CheckOutcome, Precondition, check, require
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.fetching import host_facts
-from runbook.remote.engine.guarding import CallGuards, rules_of
+from runbook.remote.engine.guarding import CallGuards, daemon_support, rules_of
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE, ProbedState, Step
 from runbook.remote.engine.targets import NOT_SELECTED, Targets
@@ -116,6 +116,7 @@ class Hosts:
     targets: Targets = field(default_factory=Targets)
     _fleet: _Fleet = field(repr=False, default_factory=lambda: _Fleet({}, ()))
     choices: Choices = field(default_factory=Choices, kw_only=True)
+    concerns_daemons: bool = field(default=False, kw_only=True, repr=False)
 
     @classmethod
     def of(cls, site: Site, role: str | None = None, mode: Mode | str = Mode.PLAN, yes: bool = False) -> Hosts:
@@ -135,6 +136,13 @@ class Hosts:
         """Return the hosts of this selection with these names. The connections are shared."""
         chosen = set(names)
         return replace(self, members=tuple(host for host in self.members if host.name in chosen))
+
+    def for_daemons(self) -> Hosts:
+        """Return these hosts for steps that configure, start or stop daemons, which needs systemd.
+
+        If a selected host does not run it, a call fails before any host is changed. `verify` skips that host.
+        """
+        return replace(self, concerns_daemons=True)
 
     def selected(self) -> Hosts:
         """Return the hosts of this selection that may be changed."""
@@ -314,7 +322,18 @@ class Hosts:
                 run.with_guards = partial(guards.guarded, host)
         _announce(name, self.mode, runs)
         _look(runs)
+        if unsupported := [run for run in runs if run.unsupported]:
+            self._without(unsupported, runs, name)
         return runs, guards
+
+    def _without(self, unsupported: Sequence[HostRun], runs: Sequence[HostRun], name: str) -> None:
+        """Record that `verify` could not judge some hosts. An apply changes no other host either."""
+        names = first([run.host for run in unsupported], 20)
+        if self.mode is Mode.VERIFY:
+            outcome = CheckOutcome.not_evaluated(f"{names}: {unsupported[0].unsupported}")
+            check(f"{name or 'steps'} on {names}", lambda: outcome, mode=self.mode)
+        for run in runs:
+            run.skip(f"not changed, because {names} cannot be changed")
 
     def _roll(self, steps: Steps, probed: Sequence[HostRun], turns: _Turns, name: str, deadline: float) -> ApplyResult:
         runs, waves = {run.host: run for run in probed}, self._waves(steps)
@@ -364,6 +383,8 @@ class Hosts:
     def _run(self, host: HostParameters, steps: Steps, deadline: float) -> HostRun:
         session = self._fleet.sessions[host.name]
         run = HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
+        if self.concerns_daemons:
+            run.support = partial(daemon_support, self.site, host)
         run.installing = self._fleet.installing.get(host.name, "")
         return run
 

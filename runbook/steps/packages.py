@@ -6,19 +6,20 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest
-from runbook.facts.packages import InstalledPackage, installed_version
+from runbook.facts.packages import InstalledPackage
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.step import ANYTHING, Change, StateStep, check_name, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package
+from runbook.steps.installing import installed_as, instead_of_installing
 from runbook.steps.saved import install_script, to_install, with_files
 
 if TYPE_CHECKING:
@@ -43,6 +44,9 @@ class Package(StateStep, DaemonStep):
     version: str | None = None
     software: Software | None = field(default=None, kw_only=True, repr=False)
     chosen: str = field(default="", kw_only=True, repr=False)
+
+    units: ClassVar[tuple[str, ...]] = ()
+    """Its daemons. If one runs without the package, nothing is installed."""
 
     def __post_init__(self) -> None:
         for word in (self.name, self.version or "any"):
@@ -80,6 +84,8 @@ class Package(StateStep, DaemonStep):
         if change is None:
             return None
         host = host_of(state)
+        if report := instead_of_installing(host, self.name, self.version, self.units):
+            return report
         if self.version is None:
             change = self._with_version(change, host, pending)
         if self.software is None:
@@ -109,7 +115,7 @@ class Package(StateStep, DaemonStep):
         return replace(change, summary=f"{change.summary} {version}, {remark}", diff=diff, chosen=version)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        installed = installed_version(host_of(state), self.name)
+        installed = installed_as(host_of(state), self.name, self.version)
         return {self.name: (installed or _NONE, self.version or installed or "any version")}
 
     def summary(self, differences: Differences) -> str:
@@ -135,6 +141,9 @@ class Rpm(DaemonStep):
     version: str
     file: Path
     sha256: str
+
+    units: ClassVar[tuple[str, ...]] = ()
+    """As for `Package`."""
 
     def __post_init__(self) -> None:
         for word in (self.package, self.version):
@@ -163,9 +172,11 @@ class Rpm(DaemonStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        installed = installed_version(host, self.package)
+        installed = installed_as(host, self.package, self.version)
         if installed == self.version:
             return None
+        if report := instead_of_installing(host, self.package, self.version, self.units):
+            return report
         is_staged = host.value(FileDigest(self._remote)) == self.sha256
         uploads = () if is_staged else (Upload(self.file, self.sha256, self._remote),)
         summary = f"{'upload and ' if uploads else ''}install {self.file.name}"

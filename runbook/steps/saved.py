@@ -19,6 +19,7 @@ from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
+from runbook.steps.installing import require_rpm
 from runbook.steps.requirements import require_fit
 from runbook.steps.rpm_header import CONFIG, GHOST, Tag, header_of
 from runbook.wording import first
@@ -63,6 +64,7 @@ def with_files(change: Change, software: Software, packages: Sequence[SavedPacka
 
     Raises StepFailed if they do not fit the host.
     """
+    require_rpm(host, f"install {first([package.name for package in packages], 3)}")
     require_fit(software, packages, host)
     uploads = tuple(
         Upload(software.path(saved), saved.sha256, artifact_path(saved.sha256, PurePosixPath(saved.file).name))

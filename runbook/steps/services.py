@@ -12,7 +12,7 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus, text_of
 from runbook.facts.processes import HostProcess, Process, ProcessDetails
-from runbook.facts.system import Clock
+from runbook.facts.system import Clock, Platform, SupportLevel, support_for
 from runbook.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
@@ -179,6 +179,8 @@ class Service(_Guarded):
         host = host_of(state)
         unit = self.unit_on(host)
         differences = {}
+        if unit is NO_UNIT:  # without systemd, that does not mean that the service is stopped
+            support_for(host.need(Platform())).require(SupportLevel.CHANGE, f"manage the service {self.name}")
         if unit.load == "loaded" or self.running or self.enabled:
             self._require_usable(host, unit)
             differences = self._compare_enablement(host, unit)

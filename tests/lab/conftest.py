@@ -67,6 +67,7 @@ ROLLOUTS = {"plan": "plan", "first": "apply", "second": "apply", "verify": "veri
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark the tests on nodes, and bring them into order. Others stay where they are."""
+    items[:] = filter(_fits_its_layout, items)
     here = Path(__file__).parent
     places = [place for place, item in enumerate(items) if item.path.parent == here]
     ordered = sorted((items[place] for place in places), key=lambda item: ORDER.index(item.path.stem))
@@ -74,6 +75,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         items[place] = item
         item.add_marker(pytest.mark.lab)
         item.add_marker(pytest.mark.timeout(TIMEOUT))
+
+
+def _fits_its_layout(item: pytest.Item) -> bool:
+    marker = item.get_closest_marker("layouts")
+    return marker is None or item.callspec.params["inspector"] in marker.args
 
 
 @pytest.fixture(scope="session")

@@ -17,7 +17,7 @@ PROCESSES = {
     "master": "^([^ ]*python3 -I )?/usr/sbin/mesos-master",
     "marathon": "^[^ ]*(python3 -I [^ ]*/marathon |java .*marathon)",
     "slave": "^([^ ]*python3 -I )?/usr/sbin/mesos-slave",
-    "docker": "^/usr/bin/docker(d| daemon)",
+    "docker": "^/usr/s?bin/docker(d| daemon)",
     "registry": "^registry serve",
 }
 """The command line of each daemon."""

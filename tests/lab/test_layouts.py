@@ -1,12 +1,14 @@
 """Clusters that other tools set up are adopted, read, backed up and taken over, by the commands of an operator.
 
 The expected values are those in the scripts of `rehearsal.layouts`. `inventory.py` reads what the commands did.
+A test without a mark `layouts` runs on every layout.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tarfile
@@ -28,8 +30,12 @@ from runbook.site import Site
 
 pytestmark = pytest.mark.operations
 
-FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3"}
+FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3", "debian": "node1"}
 """The node whose address `adopt` is given."""
+
+taken_over = pytest.mark.layouts("ansible", "puppet", "chef")
+"""With RPM and systemd on every node, all chapters apply."""
+on_debian = pytest.mark.layouts("debian")
 
 COMMON_VALUES = {
     "mesos.cluster": "shop",
@@ -76,6 +82,15 @@ VALUES = {
         "registry.container": "images",
         "registry.data_dir": "/data/registry",
     },
+    "debian": {
+        "zookeeper.home": "/usr/share/zookeeper",
+        "zookeeper.user": "zookeeper",
+        "mesos.version": "0.28.0-2.0.16.debian81",
+        "mesos.slave.work_dir": "/var/lib/mesos-slave",
+        "marathon.version": "1.1.1-1.0.472.debian81",
+        "docker.package": "docker.io",
+        "registry.data_dir": "/var/lib/docker-registry",
+    },
 }
 START_FILES = {
     "ansible": {"etc/default/mesos-slave", "opt/zookeeper-3.4.12/conf/zookeeper-env.sh", "etc/docker/daemon.json"},
@@ -86,6 +101,7 @@ START_FILES = {
         "etc/hub/config.yml",
     },
     "chef": {"etc/mesos-chef/mesos-slave", "opt/marathon/wrapper", "etc/systemd/system/docker.service"},
+    "debian": {"etc/default/docker", "etc/default/marathon", "etc/zookeeper/conf/environment", "etc/init.d/zookeeper"},
 }
 """Files of node1 with settings that are nowhere else."""
 
@@ -106,11 +122,22 @@ class Workstation:
         assert result.returncode in statuses
         return result.stdout
 
-    def record(self, outputs: str, *words: str | Path) -> Path:
+    def operate(self, outputs: str, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> str:
+        """Run a command that leaves a record, and return its output."""
+        return self.run(*words, "--outputs", outputs, "--notebooks", CHECKOUT / "notebooks", statuses=statuses)
+
+    def record(self, outputs: str, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> Path:
         """Run a command that leaves a record, and return that."""
-        self.run(*words, "--outputs", outputs, "--notebooks", CHECKOUT / "notebooks")
+        self.operate(outputs, *words, statuses=statuses)
         (record,) = (self.directory / outputs).glob("[!.]*/")
         return record
+
+    def edited(self, name: str, section: str, **values: object) -> str:
+        """Write `shop.yml` with other values in a section, and return the name of the new file."""
+        parameters = yaml.safe_load((self.directory / "shop.yml").read_text())
+        parameters.setdefault(section, {}).update(values)
+        (self.directory / f"{name}.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
+        return f"{name}.yml"
 
 
 @pytest.fixture(scope="module", params=FIRST_HOST)
@@ -146,6 +173,12 @@ def workstation(
     parameters["mesos"]["slave"]["allow_cgroup_v2"] = Site.load(lab.site_file).mesos.slave.allow_cgroup_v2
     file.write_text(yaml.safe_dump(parameters, sort_keys=False))
     return workstation
+
+
+@pytest.fixture(scope="module")
+def backup(workstation: Workstation) -> str:
+    """The output of a backup into `store`."""
+    return workstation.operate("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
 
 
 @pytest.fixture(scope="module")
@@ -188,10 +221,10 @@ def test_status_finds_all_well(workstation: Workstation) -> None:
     assert [app for app in ("shop/web", "shop/worker", "shop/db") if app not in output] == []
 
 
+@pytest.mark.usefixtures("backup")
 def test_a_backup_has_the_rows_images_and_settings(
     workstation: Workstation, before: Inventory, inspector: Inspector
 ) -> None:
-    workstation.record("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
     for part in ("database", "registry", "configuration"):
         workstation.run("backup", "extract", "store", "--part", part, "--to", part)
     directory = workstation.directory
@@ -202,6 +235,19 @@ def test_a_backup_has_the_rows_images_and_settings(
         assert START_FILES[inspector.layout.name] - set(map(os.path.normpath, archive.getnames())) == set()
 
 
+@pytest.mark.usefixtures("backup")
+def test_the_backup_is_proved(workstation: Workstation) -> None:
+    record = workstation.record("proof", "backup", "verify", "store", "--restore", "shop.yml")
+    assert {check["verdict"] for check in Journal.of(record).having("check")} == {"holds"}
+
+
+@pytest.mark.usefixtures("backup")
+def test_the_daily_check_finds_nothing_about_versions_or_software(workstation: Workstation) -> None:
+    output = workstation.operate("daily", "operate", "cluster_check", "shop.yml", "-p", "backups=store")
+    assert "problem:" not in output
+    assert re.findall(r"(?m)^ *(?:warning|unknown): .*(?:version|rebuilt|not whole).*", output) == []
+
+
 def test_export_has_every_app_and_the_data_of_mysql(workstation: Workstation) -> None:
     workstation.run("export", "compose", "shop.yml", "--to", "export")
     apps = json.loads((workstation.directory / "export/report.json").read_text())["apps"]
@@ -209,6 +255,7 @@ def test_export_has_every_app_and_the_data_of_mysql(workstation: Workstation) ->
     assert data == {"/shop/web": [], "/shop/worker": [], "/shop/db": ["/srv/mysql"]}
 
 
+@taken_over
 def test_the_plan_interrupts_only_mysql(plan: Path, before: Inventory) -> None:
     """MySQL must restart for its passwords to leave Marathon's API. `kill-task` is the optional proof of 6.4."""
     gates = Journal.of(plan).having("gate_expected")
@@ -218,10 +265,12 @@ def test_the_plan_interrupts_only_mysql(plan: Path, before: Inventory) -> None:
 
 
 @pytest.mark.usefixtures("plan")
+@taken_over
 def test_nothing_has_changed_before_the_apply(before: Inventory, inspector: Inspector) -> None:
     assert inspector.inventory() == before
 
 
+@taken_over
 def test_an_apply_keeps_tasks_rows_and_images(before: Inventory, after: Inventory) -> None:
     assert after.rows == before.rows
     assert after.images.items() >= before.images.items()
@@ -229,10 +278,12 @@ def test_an_apply_keeps_tasks_rows_and_images(before: Inventory, after: Inventor
     assert after.tasks == before.tasks | {"shop_db": {database}}
 
 
+@taken_over
 def test_an_apply_keeps_the_settings(before: Inventory, after: Inventory) -> None:
     assert {name: after.settings.get(name) for name in before.settings} == before.settings
 
 
+@taken_over
 def test_a_second_apply_changes_nothing(workstation: Workstation, after: Inventory, inspector: Inspector) -> None:
     record = workstation.record("again", "rollout", "shop.yml", "--mode", "apply")
     assert Journal.of(record).statuses.keys() <= {"ok", "skipped", "kept"}  # kept: the units of the other tool
@@ -240,6 +291,7 @@ def test_a_second_apply_changes_nothing(workstation: Workstation, after: Invento
 
 
 @pytest.mark.usefixtures("after")
+@taken_over
 def test_verify_finds_no_drift_once_the_units_are_allowed(workstation: Workstation) -> None:
     parameters = yaml.safe_load((workstation.directory / "shop.yml").read_text())
     units = [f"{name}.service" for name in ("mesos-master", "mesos-slave", "marathon", "docker")]
@@ -252,6 +304,7 @@ def test_verify_finds_no_drift_once_the_units_are_allowed(workstation: Workstati
     assert Journal.of(record).statuses.keys() <= {"ok", "skipped"}
 
 
+@taken_over
 def test_a_restart_of_zookeeper_and_a_new_registry_keep_everything_else(
     workstation: Workstation, after: Inventory, inspector: Inspector
 ) -> None:
@@ -267,3 +320,69 @@ def test_a_restart_of_zookeeper_and_a_new_registry_keep_everything_else(
     }
     assert changed == {"initLimit", "REGISTRY_STORAGE_DELETE_ENABLED"}
     assert (now.tasks, now.rows, now.images) == (after.tasks, after.rows, after.images)
+
+
+# Debian: node3 has no systemd
+
+WITH_SYSTEMD = "--hosts", "node1,node2"
+
+
+@on_debian
+def test_the_backup_names_the_packages_that_it_cannot_save(workstation: Workstation, backup: str) -> None:
+    assert "package mesos 0.28.0-2.0.16.ubuntu1404: only RPM packages are saved" in backup
+    workstation.run("backup", "extract", "store", "--part", "configuration", "--to", "jobs")
+    with tarfile.open(workstation.directory / "jobs/node3.tar") as archive:
+        assert {"etc/init/marathon.conf", "etc/init.d/zookeeper"} <= set(map(os.path.normpath, archive.getnames()))
+
+
+@on_debian
+def test_verify_judges_the_daemons_of_systemd_only(workstation: Workstation) -> None:
+    record = workstation.record(
+        "verify", "rollout", "shop.yml", "--mode", "verify", "--chapters", "0-5", statuses=(0, 3)
+    )
+    steps = Journal.of(record).steps()
+    assert steps["node1", "rpm marathon"]["status"] == "ok"
+    for daemon in ("zookeeper", "mesos-master", "mesos-slave", "docker"):
+        assert steps["node1", f"service {daemon}"]["status"] == "ok"
+    skipped = {step["summary"] for (host, name), step in steps.items() if host == "node3" and "image" not in name}
+    assert skipped == {"not evaluated: the host does not run systemd"}
+
+
+@on_debian
+def test_upgrades_and_changes_without_systemd_are_refused(
+    workstation: Workstation, before: Inventory, inspector: Inspector
+) -> None:
+    apply = "--mode", "apply", "--yes"
+    upgrade = workstation.edited("upgrade", "mesos", version="0.28.2-2.0.27.debian81")
+    change = workstation.edited("change", "zookeeper", init_limit=20)
+    refusals = {
+        "upgrade": (("rollout", upgrade, "--chapters", "2", *WITH_SYSTEMD), "installs only with RPM"),
+        "change": (("rollout", change, "--chapters", "1"), "does not run systemd"),
+        "drain": (("operate", "drain_slaves", "shop.yml", "-p", "hosts=node1,node3"), "does not run systemd"),
+    }
+    for name, (words, cause) in refusals.items():
+        record = workstation.record(name, *words, *apply, statuses=(1,))
+        assert cause in (record / "journal.jsonl").read_text()
+    assert inspector.inventory() == before
+
+
+@on_debian
+def test_the_members_with_systemd_restart_with_a_new_setting(
+    workstation: Workstation, before: Inventory, inspector: Inspector
+) -> None:
+    change = workstation.edited("change", "zookeeper", init_limit=20)
+    workstation.record("restart", "rollout", change, "--mode", "apply", "--yes", "--chapters", "1", *WITH_SYSTEMD)
+    now = inspector.inventory()
+    assert {name for name, _ in now.pids.items() - before.pids.items() if "zookeeper" in name} == {
+        "node1 zookeeper",
+        "node2 zookeeper",
+    }
+    assert [now.settings[f"node{number} zookeeper initLimit"] for number in (1, 2, 3)] == ["20", "20", "10"]
+    assert (now.tasks, now.rows) == (before.tasks, before.rows)
+
+
+@on_debian
+def test_a_slave_with_systemd_is_drained_and_returns(workstation: Workstation, inspector: Inspector) -> None:
+    for operation in ("drain_slaves", "return_slaves"):
+        workstation.record(operation, "operate", operation, "shop.yml", "-p", "hosts=node1", "--mode", "apply", "--yes")
+    assert len(inspector.inventory().tasks["shop_web"]) == 3

@@ -5,7 +5,10 @@ from __future__ import annotations
 import posixpath
 from dataclasses import dataclass
 
+from runbook.facts import HostFacts
 from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.launch import LaunchQuery
+from runbook.services.common.daemon.named_files import NamedFiles
 from runbook.services.docker import restart as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
@@ -25,6 +28,14 @@ class StartFiles:
     unknown: tuple[str, ...] = ()
 
 
+def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
+    """Return the job of Upstart or the init script of a daemon without a unit, with the files that it names."""
+    job = f"/etc/init/{query.unit}"
+    named = NamedFiles(host, query.programs)
+    named.follow([f"{job}.conf", f"{job}.override", f"/etc/init.d/{query.unit}", f"/etc/default/{query.unit}"])
+    return {posixpath.normpath(path) for path in named.files if not path.startswith(_KERNEL)}
+
+
 def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     """Read the start files of the daemons of a host's roles. Raises HostUnreachable."""
     of_roles = {
@@ -39,6 +50,9 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     facts.load(fact for query in queries for fact in query.needed_facts)
     launches = [query.read(facts) for query in queries]
     paths = {posixpath.normpath(path) for launch in launches for path in launch.files if not path.startswith(_KERNEL)}
+    for query, launch in zip(queries, launches, strict=True):
+        if not (launch.problem or launch.next_start):
+            paths |= _of_other_init(facts, query)
     unknown = [launch.name for launch in launches if launch.problem]
     if "registry" in host.roles:
         registry = RegistrySettings.ask(hosts)

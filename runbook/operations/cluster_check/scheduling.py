@@ -12,7 +12,7 @@ from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
-from runbook.services.common.versions import version_numbers
+from runbook.services.common.versions import version_numbers, without_distribution
 from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.tables import Task
@@ -216,6 +216,6 @@ def _same(what: str, by_host: Mapping[str, str], severity: Severity, hint: str) 
     hosts: dict[str, list[str]] = {}
     for host, version in by_host.items():
         hosts.setdefault(version, []).append(host)
-    if len(hosts) > 1:
+    if len(set(map(without_distribution, hosts))) > 1:
         evidence = "; ".join(f"{version} on {first(names, 5)}" for version, names in hosts.items())
         yield Finding("", f"the versions of {what} differ", evidence, hint, severity)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from runbook.errors import RunbookError
 from runbook.facts.docker import LEAVE_STOPPED
+from runbook.facts.logs import SYSTEM_LOGS
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.protection import Protection
@@ -87,9 +88,12 @@ date; date -u
 echo "uptime (s): $(cat /proc/uptime)"; echo "load: $(cat /proc/loadavg)"
 limited ip -o addr; limited ip route
 cat /etc/hosts /etc/resolv.conf
-rpm -qa | sort
+! command -v rpm >/dev/null || rpm -qa | sort
+! command -v dpkg-query >/dev/null || dpkg-query -W -f '${Package} ${Version} ${Status}\n'
 """
 _UNITS = r"""
+if [ ! -d /run/systemd/system ] && command -v initctl >/dev/null; then limited initctl list; fi
+command -v systemctl >/dev/null || { echo "the host has no systemd"; exit 0; }
 limited systemctl list-units --failed --no-legend --plain --full | sed 's/^/failed: /'
 limited systemctl list-units --all --no-pager --full
 for unit in mesos-master mesos-slave marathon docker rsyslog sshd chronyd ntpd firewalld; do
@@ -106,6 +110,7 @@ cat /proc/meminfo /proc/vmstat
 """
 _KERNEL = "dmesg -T\n"
 _JOURNAL = r"""
+command -v journalctl >/dev/null || exit 0
 journalctl -q --no-pager -o short-iso --since "@$since" --until "@$until"
 """
 
@@ -125,7 +130,11 @@ show "$zookeeper_conf"/* "$zookeeper_data/myid" /etc/mesos/* /etc/mesos-master/*
 show /etc/mesos-agent/* /etc/mesos-agent/*/*
 show /etc/default/mesos* /etc/default/marathon /etc/marathon/conf/* /etc/sysconfig/marathon
 show /etc/docker/daemon.json /etc/sysconfig/docker* /etc/rsyslog.conf /etc/rsyslog.d/*
-for unit in mesos-master mesos-slave marathon docker; do limited systemctl cat "$unit" 2>/dev/null; done
+show /etc/default/docker /etc/default/zookeeper
+for unit in zookeeper mesos-master mesos-slave marathon docker; do
+  show "/etc/init/$unit.conf" "/etc/init/$unit.override"
+  limited systemctl cat "$unit" 2>/dev/null
+done
 :
 """
 
@@ -134,6 +143,15 @@ for f in {files}; do
   [ -f "$f" ] && [ "$(stat -L -c %Y "$f")" -ge "$since" ] || continue
   echo "==> $f <=="
   tail -c 100000000 "$f" | awk -v begin="$begin" -v end="$end" "$window"
+done
+"""
+# Upstart adds no time to what a job prints.
+_UPSTART = r"""
+for job in zookeeper mesos-master mesos-slave marathon docker; do
+  f=/var/log/upstart/$job.log
+  [ -f "$f" ] && [ "$(stat -L -c %Y "$f")" -ge "$since" ] || continue
+  echo "==> $f <=="
+  tail -n 2000 "$f"
 done
 """
 _MESOS_LOGS = " ".join(
@@ -169,7 +187,8 @@ ALWAYS: tuple[HostSource, ...] = (
     HostSource("memory.txt", _MEMORY),
     HostSource("kernel.txt", _KERNEL),
     HostSource("journal.txt", _JOURNAL),
-    HostSource("messages.txt", _LOGS.format(files="/var/log/messages")),
+    HostSource("messages.txt", _LOGS.format(files=" ".join(("/var/log/syslog.1", *SYSTEM_LOGS)))),
+    HostSource("upstart.txt", _UPSTART),
     HostSource("programs.txt", _LOGS.format(files='"$program_logs"/*.log')),
     HostSource("mesos-logs.txt", _LOGS.format(files=_MESOS_LOGS)),
     HostSource("zookeeper-logs.txt", _LOGS.format(files='"$zookeeper_logs"/*.log "$zookeeper_logs"/*.out')),

@@ -89,6 +89,7 @@ LOGS = (
     "kernel.txt",
     "journal.txt",
     "messages.txt",
+    "upstart.txt",
     "programs.txt",
     "mesos-logs.txt",
     "zookeeper-logs.txt",

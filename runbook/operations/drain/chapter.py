@@ -25,6 +25,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.systems import require_systemd
 from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DEADLINE
@@ -275,6 +276,7 @@ class DrainSlaves(SlaveOperation):
 
         Raises GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError; later hosts are then not changed.
         """
+        require_systemd(self.on(self.arguments.hosts), "drain")
         # A resumed run does not repeat a command that succeeded.
         pending = [host for host in self.arguments.hosts if not self.stored(host.name)]
         for host in self.arguments.hosts:
@@ -342,6 +344,7 @@ class ReturnSlaves(SlaveOperation):
 
         Raises GateRefused, ApplyFailed, CheckFailed and ServiceError.
         """
+        require_systemd(self.on(self.arguments.hosts), "return")
         for host in self.arguments.hosts:
             self._return(host)
         return self.changes()

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Protocol
 
 from runbook.errors import RunbookError
+from runbook.facts import HostFacts
+from runbook.facts.files import PathStatus
+from runbook.facts.system import DaemonSupport, Platform, support_for
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
 from runbook.site import HostParameters, Role, Site
+
+_ZOOKEEPER_JOBS = ("/etc/init/zookeeper.conf", "/etc/init.d/zookeeper", "/etc/init.d/zookeeper-server")
 
 
 class DaemonRules(Protocol):
@@ -41,6 +47,23 @@ def rules_of(hosts: object, role: Role) -> DaemonRules:
         f"the guards of the role {role} are not installed",
         "install the package runbook again; in a checkout, run `make environment`",
     )
+
+
+def daemon_support(site: Site, host: HostParameters, facts: HostFacts) -> DaemonSupport:
+    """Return what the runbook can do for the daemons of a host, as far as its system decides. Raises FactUnknown.
+
+    ZooKeeper alone needs no systemd if zkServer.sh starts it, and no job of another init.
+    """
+    platform = facts.need(Platform())
+    is_alone = set(host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot
+    if is_alone and not platform.has_systemd and not facts.existing(map(PathStatus, _ZOOKEEPER_JOBS)):
+        platform = replace(platform, has_systemd=True)
+    return support_for(platform)
+
+
+def leave_out(host: str, support: DaemonSupport) -> str:
+    """Return the hint for a host whose daemons cannot be changed."""
+    return f"name only other hosts than {host} with --hosts; there, {support.hint}"
 
 
 class CallGuards:

@@ -19,10 +19,12 @@ from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFaile
 from runbook.events import emit_progress
 from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
+from runbook.facts.system import DaemonSupport, Platform, SupportLevel
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.choices import Choices, of_step, record_choice
 from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
+from runbook.remote.engine.guarding import leave_out
 from runbook.remote.engine.prediction import unknown_until
 from runbook.remote.engine.step import ANYTHING, NO_PROBE, Change, ProbedState, Step, host_of, planning_on
 from runbook.remote.modes import Mode, Status
@@ -106,6 +108,8 @@ class HostRun:
     seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
     with_guards: returns a step with the guards that it needs, given the output of its probe.
+    support: for a call that concerns daemons, returns what the runbook can do for them on the host.
+    unsupported: why it cannot change them, once that was found. No step is planned then.
     choices: what a reviewed plan or an earlier attempt has chosen for the steps.
     installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
         sets it if it finds the first.
@@ -119,6 +123,8 @@ class HostRun:
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
     with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
+    support: Callable[[HostFacts], DaemonSupport] | None = field(default=None, kw_only=True)
+    unsupported: str = field(default="", init=False)
     choices: Choices = field(default_factory=Choices, kw_only=True)
     installing: str = field(default="", kw_only=True)
     ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
@@ -197,12 +203,27 @@ class HostRun:
         if untouched:
             self._began = time.monotonic()
         self._probe()
+        if self._is_unsupported():
+            return
         if self._add_guards():
             self._probe()
         for run in self._left:
             if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
                 run.step = run.step.with_choice(chosen)
         self._plan()
+
+    def _is_unsupported(self) -> bool:
+        """End the run if the daemons of the host cannot be changed: skip it in verify mode, or raise StepFailed."""
+        if self.support is None or not self._left:
+            return False
+        support = self.support(host_of(self._left[0].state))
+        if support.level >= SupportLevel.CHANGE:
+            return False
+        self.unsupported = support.cause
+        if self.mode is not Mode.VERIFY:
+            raise StepFailed(f"cannot change or restart its daemons: {support.cause}", leave_out(self.host, support))
+        self.skip(f"not evaluated: {support.cause}")
+        return True
 
     def _add_guards(self) -> bool:
         """Replace the steps that lack guards. Return whether there were any: their guards have probes too."""
@@ -328,7 +349,9 @@ class HostRun:
 
     def _fetching(self, runs: Sequence[_StepRun]) -> PendingFacts:
         """Begin a new reading of the host, with the facts of these steps."""
-        needed = (fact for run in runs for fact in run.step.needed_facts)
+        needed = [fact for run in runs for fact in run.step.needed_facts]
+        if self.support is not None and not any(run.attempted for run in self._runs):
+            needed.append(Platform())
         return PendingFacts(host_facts(self.session, self.mode), needed, runs[0].index if runs else 0)
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
@@ -421,8 +444,9 @@ class HostRun:
             summary = unknown_until(awaited, error.message if error else summary)
         if run.change and run.change.uploads and self.session.login.relay:
             run.notes.append(NOTICE)
-        kept = run.change is not None and run.change.kept
-        status = Status.KEPT if kept else Status.WOULD_CHANGE if summary else Status.OK
+        status = Status.WOULD_CHANGE if summary else Status.OK
+        if run.change is not None and run.change.kept:
+            status = _left_as(run.change)
         is_open = bool(awaited) or (run.change is not None and run.change.uncertain)
         uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
         self._finish(run, status, summary, diff, uncertain=uncertain)
@@ -476,7 +500,7 @@ class HostRun:
         if run.attempted is not None:
             self._finish(run, Status.CHANGED, run.attempted.summary, run.attempted.diff)
         elif run.change is not None:
-            self._finish(run, Status.KEPT, run.change.summary, run.change.diff)
+            self._finish(run, _left_as(run.change), run.change.summary, run.change.diff)
         else:
             self._finish(run, Status.OK)
 
@@ -512,6 +536,10 @@ class HostRun:
             reason += "; the change may have been made"
             diff = run.attempted.diff
         self._finish(run, status, str(RunbookError(reason, hint)), diff)
+
+
+def _left_as(change: Change) -> Status:
+    return Status.KEPT if change.is_evaluated else Status.SKIPPED
 
 
 def _altered_by(step: Step, pending: dict[str, Step]) -> Step | None:

@@ -46,6 +46,7 @@ class Change:
         in these words if the reviewed plan has them.
     uncertain: the current state cannot be read yet, so the apply may find nothing to do.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
+    is_evaluated: False for a `kept` change that only says why the step cannot judge the host. The step is skipped.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
     chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
         recorded, and the apply of a plan passes it to `Step.with_choice`.
@@ -62,6 +63,7 @@ class Change:
     kept: bool = False
     evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
     after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    is_evaluated: bool = field(default=True, repr=False, kw_only=True)
     further_gates: tuple[str, ...] = field(default=(), kw_only=True)
     covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
     chosen: str = field(default="", kw_only=True)

@@ -15,7 +15,8 @@ import pandas as pd
 
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import LinkStatus, PathStatus
-from runbook.facts.logs import JournalLines, LogEnd, MatchingLines
+from runbook.facts.logs import SYSTEM_LOGS, JournalLines, LogEnd, MatchingLines
+from runbook.facts.system import Platform
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.findings import Finding, Findings
 from runbook.remote.hosts import Hosts
@@ -232,6 +233,9 @@ def explain(hosts: Hosts, program: str, failures: Iterable[KnownFailure], *, uni
 
 
 def _explained(host: HostFacts, program: str, unit: str, failures: Iterable[KnownFailure]) -> Iterator[Finding]:
+    if isinstance(platform := host[Platform()], Found) and not platform.value.has_systemd:
+        yield from _explained_by_syslog(host, program, failures)
+        return
     output = JournalLines(("--since", RECENT, *output_of(unit, program)))
     messages = JournalLines(("--since", RECENT, f"UNIT={unit}.service"), 20)
     journals = (output, messages, _drops(RECENT))
@@ -252,6 +256,14 @@ def _explained(host: HostFacts, program: str, unit: str, failures: Iterable[Know
         yield Finding(host.name, cause, f"state {state}\n{last}", "read its log")
     if dropped := _about([unit], drops):
         yield Finding(host.name, "journald dropped log lines: the cause may be missing", dropped[-1], RAISE_LIMIT)
+
+
+def _explained_by_syslog(host: HostFacts, program: str, failures: Iterable[KnownFailure]) -> Iterator[Finding]:
+    """Search the lines of a program's last process at the end of the system's log, on a host without a journal."""
+    text = "\n".join(line for log in host.existing(map(LogEnd, SYSTEM_LOGS)) for line in log.lines)
+    logged = re.findall(rf"(?m) {re.escape(program)}(\[\d+\])?: (.*)$", text)
+    lines = [line for pid, line in logged if pid == logged[-1][0] and "http.cpp" not in line]
+    yield from (failure.finding(host.name) for failure in find_failures(lines, failures))
 
 
 def _lines_if_known(host: HostFacts, journal: JournalLines) -> tuple[str, ...]:

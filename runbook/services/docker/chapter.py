@@ -53,7 +53,7 @@ class DockerHosts(ChapterWithApps):
     @property
     def members(self) -> Hosts:
         """The hosts with the role docker."""
-        return self.hosts("docker")
+        return self.hosts("docker").for_daemons()
 
     # 5.1 and 5.2
 
@@ -123,7 +123,7 @@ class DockerHosts(ChapterWithApps):
         Raises ApplyFailed, and ParameterError, before any host is changed, if an archive is missing or does not match
         its SHA-256 in the parameters. Verify mode needs no archive.
         """
-        return apply_images(self.members, lambda host: steps.image_steps(self.site, host), {"docker"})
+        return apply_images(self.hosts("docker"), lambda host: steps.image_steps(self.site, host), {"docker"})
 
     @section("5.3 images", "The images of each host")
     def images(self) -> Table:

@@ -29,7 +29,7 @@ from runbook.facts.docker import UNIT, DockerInfo, DockerReport, is_switched_on
 from runbook.facts.files import FileText
 from runbook.facts.logs import LogLines
 from runbook.facts.processes import TASK_ID
-from runbook.facts.system import Clock
+from runbook.facts.system import Clock, Platform, support_for
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
@@ -78,6 +78,8 @@ class DaemonState:
         """Read a host. Raises FactUnknown; if only Docker does not answer, the result has a `problem` instead."""
         host.load([Unit(UNIT), FileText(AWAITED)])
         unit = host.value(Unit(UNIT)) or NO_UNIT
+        if unit is NO_UNIT and not (platform := host.need(Platform())).has_systemd:
+            return cls(problem=support_for(platform).cause)
         state = cls(unit.load == "loaded", unit.main_pid or None, awaited=Awaited.of(host))
         if unit.active not in ("active", "reloading"):
             return state

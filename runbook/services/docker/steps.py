@@ -44,6 +44,7 @@ from runbook.site import HostParameters, ImageParameters, Role, Site
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Package, yum
 from runbook.steps.images import Image, familiar
+from runbook.steps.installing import DOCKER, instead_of_installing, package_manager
 from runbook.steps.permissions import ClosedToOthers
 from runbook.steps.units import PackagedUnit, SafePaths
 
@@ -78,10 +79,14 @@ class DockerPackage(Package):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         # The version must be known to be judged, whatever is pending.
-        if (change := super().plan(state)) is None:
-            return None
         host = host_of(state)
         name, installed = installed_docker(host, self.name) or (self.name, "")
+        if not installed and (report := instead_of_installing(host, self.name, self.version, DOCKER)):
+            return report
+        if name != self.name and package_manager(host) != "rpm":  # such as docker.io on one host, docker-ce on others
+            return replace(self, name=name).plan(state)
+        if (change := super().plan(state)) is None:
+            return None
         if name != self.name and self.version is None:
             hint = f"set docker.package to {name}; or set docker.version, to replace it"
             raise StepFailed(f"Docker is installed as {name} {installed}, expected {self.name}", hint)

@@ -93,7 +93,7 @@ class MarathonChapter(ChapterWithApps):
     @property
     def members(self) -> Hosts:
         """The hosts that run Marathon."""
-        return self.hosts("marathon")
+        return self.hosts("marathon").for_daemons()
 
     # 4.1
 

@@ -30,6 +30,7 @@ from runbook.services.common.daemon.fitting import Fit, RefusedSettings, fitting
 from runbook.services.common.daemon.flags import Flags, OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.common.sections import check_selected, if_available, record_unavailable, selected_for, unavailable
+from runbook.services.common.systems import with_systemd
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
@@ -59,7 +60,7 @@ class MesosChapter(Chapter):
     @property
     def members(self) -> Hosts:
         """The hosts with the role of `program`."""
-        return self.hosts(steps.ROLES[self.program])
+        return self.hosts(steps.ROLES[self.program]).for_daemons()
 
     @property
     def log_dir(self) -> str:
@@ -225,7 +226,7 @@ class MesosMasters(MesosChapter):
     def syslog(self) -> ApplyResult:
         """Configure rsyslog and logrotate to keep one file per program, on all hosts whose daemons log to syslog."""
         names = [host.name for host in self.site.hosts if syslog.ROLES.intersection(host.roles)]
-        return self.hosts().only(*names).apply(syslog.steps(self.site), name="rsyslog")
+        return self.hosts().only(*names).for_daemons().apply(syslog.steps(self.site), name="rsyslog")
 
     @section("2.2.7 delivery", "Log lines reach their files")
     def delivery(self) -> CheckResult:
@@ -234,6 +235,7 @@ class MesosMasters(MesosChapter):
         An active check: it writes a line to each log.
         """
         hosts = self.hosts().only(*(host.name for host in self.site.hosts if syslog.daemons(self.site, host)))
+        hosts = with_systemd("log lines reach their files", hosts)
 
         def delivered() -> CheckOutcome:
             if self.may_act:

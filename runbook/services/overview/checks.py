@@ -27,9 +27,10 @@ from runbook.facts.docker import docker_daemon
 from runbook.facts.files import text_of
 from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import listeners
-from runbook.facts.system import Capacity, LoadableModule, ReaderId, loopback_names, os_release
+from runbook.facts.system import Capacity, LoadableModule, ReaderId, SupportLevel, loopback_names, os_release
 from runbook.facts.units import NO_UNIT, FailedUnits, SystemState
 from runbook.findings import Finding, Severity
+from runbook.remote.engine.guarding import daemon_support, leave_out
 from runbook.remote.probes import ahead
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
@@ -47,6 +48,7 @@ from runbook.services.overview.host_report import (
     has_zookeeper,
     required_space,
 )
+from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import pending
 from runbook.services.versions.review import VersionSurvey, review
@@ -58,18 +60,24 @@ from runbook.services.zookeeper.report import moved
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps import saved
 from runbook.steps.containers import Published, published, way_out
+from runbook.steps.installing import package_manager
 from runbook.steps.requirements import require_fit
 from runbook.wording import first
 
 UNPACKED = 3
 """The estimated size of an unpacked image, as a multiple of the size of its (possibly compressed) archive."""
 
+_INSTALLERS = frozenset({"yum", "rpm"})
+
 T = TypeVar("T")
 Check = Callable[[Site, HostReport], Finding]
 
 
-def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Finding, ...]]:
-    """Return the findings by name of the check: for each check, one finding per host, in the order of `reports`."""
+def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = False) -> dict[str, tuple[Finding, ...]]:
+    """Return the findings by name of the check: for each check, one finding per host, in the order of `reports`.
+
+    verifies: nothing is going to be changed, so a host that cannot be changed is only not evaluated.
+    """
     skews = [report.skew for report in reports if report.output.ok]
     surveys = _from_each(reports, lambda report: VersionSurvey.read(site, report.host, report.facts))
     hops = pending(Inventory(site, {name: survey.versions for name, survey in surveys.items()}))
@@ -80,7 +88,7 @@ def evaluate(site: Site, reports: Sequence[HostReport]) -> dict[str, tuple[Findi
         "system": _system,
         "memory": _memory,
         "disk": _disk,
-        "systemd": _systemd,
+        "systemd": partial(_systemd, verifies=verifies),
         "tools": _tools,
         "docker": _docker,
         "versions": lambda site, report: _versions(site, report, hops),
@@ -180,11 +188,13 @@ def _system(site: Site, report: HostReport) -> Finding:
     system = release.get("PRETTY_NAME", "unknown").removesuffix(" (Core)")
     if name in ("centos", "rhel") and version.split(".")[0] == "7":
         return report.ok(system)
+    if package_manager(report.facts) != "rpm":  # the check of the versions refuses an installation
+        return report.ok(f"{system}, no installations")
     evidence = f"{system} is not CentOS 7, for which the packages of the document are built (section 0.3)"
     return report.warning(system, evidence, "use yum repositories and RPM files that are built for this system")
 
 
-def _systemd(site: Site, report: HostReport) -> Finding:
+def _systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
     answer = report.facts[SystemState()]
     state = answer.value if isinstance(answer, Found) else ""
     is_up = state in ("running", "starting", "degraded")
@@ -197,6 +207,11 @@ def _systemd(site: Site, report: HostReport) -> Finding:
         return report.warning("degraded", evidence, "see systemctl --failed")
     if is_up:
         return report.ok(state)
+    support = daemon_support(site, report.host, report.facts)
+    if support.level < SupportLevel.CHANGE:
+        evidence = f"{support.cause}: the runbook reads and backs up its daemons, but cannot verify or change them"
+        hint = leave_out(report.host.name, support)
+        return Finding(report.host.name, "none", evidence, hint, Severity.UNKNOWN if verifies else Severity.PROBLEM)
     if set(report.host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot:
         return report.ok("not needed")
     reason = str(answer) if isinstance(answer, Unknown) else state or "no systemctl"
@@ -238,6 +253,10 @@ def _tools(site: Site, report: HostReport) -> Finding:
     roles = report.host.roles
     required = dict.fromkeys((*TOOLS, *(tool for role in roles for tool in ROLES[role].tools)))
     missing = [tool for tool in required if not report.has(tool) and tool != "java"]
+    if _INSTALLERS.intersection(missing):
+        survey = VersionSurvey.read(site, report.host, report.facts)
+        if not survey.installs(site, report.host):
+            missing = [tool for tool in missing if tool not in _INSTALLERS]
     if missing:
         names = ", ".join(missing)
         return report.problem(f"no {names}", f"missing: {names}", "install the missing programs")
@@ -279,6 +298,8 @@ def _software(site: Site, report: HostReport) -> Finding:
     """Check that the packages of the parameter `software` fit the host, and name what their backup could not save."""
     software = site.saved_software
     assert software is not None
+    if package_manager(report.facts) != "rpm":
+        return report.ok("no packages without rpm")
     packages = saved.missing_on(site, report.host, software, report.facts, report.has("java"))
     try:
         require_fit(software, packages, report.facts)
@@ -312,9 +333,15 @@ def _versions(site: Site, report: HostReport, hops: Mapping[Component, Hop]) -> 
 def _docker(site: Site, report: HostReport) -> Finding:
     if "docker" not in report.host.roles:
         return report.ok("not needed")
-    installed = [package.name for package in report.facts.existing(docker_rivals(site))]
-    if conflict := _docker_conflict(site.docker.package, site.docker.version, installed, report):
-        return conflict
+    survey = VersionSurvey.read(site, report.host, report.facts)
+    if Component.DOCKER in survey.unpackaged and report.has("docker"):
+        installed = ["not from a package"]
+    elif package_manager(report.facts) != "rpm":
+        installed = [(installed_docker(report.facts, site.docker.package) or ("not installed",))[0]]
+    else:
+        installed = [package.name for package in report.facts.existing(docker_rivals(site))]
+        if conflict := _docker_conflict(site.docker.package, site.docker.version, installed, report):
+            return conflict
     short = [
         f"{required:.1f} GB required at {mount} for archives and images, {free:.1f} GB free"
         for mount, (required, free) in _space_for_images(site, report).items()

@@ -13,7 +13,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import NAME_FACTS, OS_RELEASE, Capacity, ProgramPath, ReaderId
+from runbook.facts.system import NAME_FACTS, OS_RELEASE, Capacity, Platform, ProgramPath, ReaderId
 from runbook.facts.units import SystemState, Unit
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
@@ -150,7 +150,7 @@ def has_zookeeper(site: Site, host: HostFacts) -> bool:
 
 
 def _usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
-    yield from (ReaderId(), OS_RELEASE, Capacity(), SystemState(), FIREWALLD, ListeningSockets())
+    yield from (ReaderId(), OS_RELEASE, Platform(), Capacity(), SystemState(), FIREWALLD, ListeningSockets())
     yield from map(ProgramPath, (*TOOLS, "rpm", "yum", "ss", "java", "docker"))
     yield from (*MACHINE_FACTS, *NAME_FACTS, *map(Disk, required_space(site, host)))
     if "zookeeper" in host.roles:

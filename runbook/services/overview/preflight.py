@@ -16,6 +16,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import Problem
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.services.marathon.steps import needs_no_file
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import ask
@@ -124,7 +125,7 @@ def run(site: Site, hosts: Hosts | None = None) -> Preflight:
     connected = hosts or Hosts.of(site)
     try:
         reports = run_concurrently(lambda host: ask(site, host, connected), site.hosts, name="preflight")
-        checks = evaluate(site, reports)
+        checks = evaluate(site, reports, verifies=connected.mode is Mode.VERIFY)
         instances = [report for report in reports if "marathon" in report.host.roles]
         is_installed = all(report.output.ok and needs_no_file(site, report.facts) for report in instances)
     finally:

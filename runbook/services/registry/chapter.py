@@ -19,6 +19,7 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.sections import check_selected, record_unavailable
+from runbook.services.common.systems import with_systemd
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.diagnose import last_starts, of_daemon
 from runbook.services.docker.steps import one_at_a_time
@@ -117,7 +118,7 @@ class RegistryChapter(ChapterWithApps):
             tasks = None if self._is_included else ExpectedTasks.on(self.site, host, due)
             return steps.trust_steps(self.site, current, self.mode, self._ca, tasks=tasks)
 
-        return one_at_a_time(self.dockers, trust_steps, trusts, "trust in the registry")
+        return one_at_a_time(self.dockers.for_daemons(), trust_steps, trusts, "trust in the registry")
 
     @section("7.2 trust", "The running Docker trusts the registry")
     def trusted(self) -> CheckResult:
@@ -125,7 +126,7 @@ class RegistryChapter(ChapterWithApps):
         return check_selected(
             "Docker host",
             "trusts the registry",
-            self.dockers,
+            with_systemd("Docker trusts the registry", self.dockers),
             lambda hosts: checks.trusted(self.site, self._trusts(*(host.name for host in hosts)), self._ca),
             deadline=20.0,
         )

@@ -9,8 +9,8 @@ from runbook.facts import Found, HostFacts
 from runbook.facts.docker import DockerInfo
 from runbook.facts.files import PathStatus
 from runbook.facts.packages import InstalledPackage, OwningPackage
-from runbook.facts.system import Platform
 from runbook.steps.daemons import DOCKER_PACKAGES
+from runbook.steps.installing import has_packages, package_manager
 
 _FILES = ("/usr/bin/dockerd", "/usr/sbin/dockerd", "/usr/lib/systemd/system/docker.service")
 
@@ -22,8 +22,11 @@ def docker_packages(preferred: str = "") -> list[InstalledPackage]:
 
 def installed_docker(host: HostFacts, preferred: str = "") -> tuple[str, str] | None:
     """Return the name and the `version-release` of Docker's package; None if there is none. Raises FactUnknown."""
+    host.load(docker_packages(preferred))
+    if not has_packages(host, docker_packages(preferred)[0].name):
+        return None
     packages = host.existing(docker_packages(preferred))
-    if any(package.name == "docker" for package in packages) and host.need(Platform()).package_manager == "dpkg":
+    if any(package.name == "docker" for package in packages) and package_manager(host) == "dpkg":
         packages = [package for package in packages if package.name != "docker"]  # there, a tray for desktops
     if not packages:
         owners = host.existing(OwningPackage(file.path) for file in host.existing(map(PathStatus, _FILES)))

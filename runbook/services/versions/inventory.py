@@ -13,7 +13,7 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.daemons import daemon_processes, main_pid
 from runbook.facts.files import FileText, PathStatus, matching_files
 from runbook.facts.options import parse_flags
-from runbook.facts.packages import InstalledPackage, installed_version
+from runbook.facts.packages import InstalledPackage
 from runbook.facts.processes import Process, Processes
 from runbook.facts.system import Clock
 from runbook.facts.units import NO_UNIT, Unit
@@ -21,6 +21,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.versions.docker_package import docker_packages, installed_docker
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
+from runbook.steps.installing import installed_as
 
 PACKAGED: Mapping[Role, Component] = {
     "mesos_master": Component.MESOS,
@@ -31,7 +32,7 @@ PACKAGED: Mapping[Role, Component] = {
 """The roles whose program comes from a package, in the order of an upgrade."""
 
 UNREADABLE = "?"
-"""The version of a package if rpm fails."""
+"""The version of a package if rpm or dpkg fails."""
 EARLIER = "an earlier package"
 """The version of a daemon that started before its package was installed, if the process does not reveal more."""
 
@@ -60,14 +61,13 @@ def package_of(site: Site, component: Component) -> tuple[str, str | None]:
 
 def _installed(site: Site, host: HostFacts, component: Component) -> str:
     """Return the version of a component's package: empty if there is none, or UNREADABLE."""
-    name, _ = package_of(site, component)
+    name, desired = package_of(site, component)
     try:
-        if component is not Component.DOCKER:
-            return installed_version(host, name)
-        _, version = installed_docker(host, name) or (name, "")
+        if component is Component.DOCKER:
+            name, _ = installed_docker(host, name) or (name, "")
+        return installed_as(host, name, desired)
     except FactUnknown:
         return UNREADABLE
-    return version
 
 
 def _maps(pid: int) -> FileText:
@@ -119,7 +119,7 @@ class HostVersions:
 
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> HostVersions:
-        """Read the versions on a host. Raises FactUnknown, but not for rpm's failures."""
+        """Read the versions on a host. Raises FactUnknown, but not for failures of rpm or dpkg."""
         packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
         units = map(Unit, _UNITS.values())
         host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])

@@ -32,8 +32,9 @@ _NO_WORK_DIR = Refusal(
 
 
 def unreadable(component: Component) -> Refusal:
-    """Return the refusal of a host whose rpm does not tell whether it has a component, or in which version."""
-    return Refusal(f"rpm cannot read the version of {component}", "repair rpm there: rpm --rebuilddb")
+    """Return the refusal of a host whose package manager does not tell the version of a component."""
+    hint = "repair the database of packages there: rpm --rebuilddb, or dpkg --audit"
+    return Refusal(f"the package manager cannot read the version of {component}", hint)
 
 
 def pending(inventory: Inventory) -> dict[Component, Hop]:

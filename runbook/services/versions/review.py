@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
+from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.yum import Offer
 from runbook.findings import Finding, Severity
@@ -23,6 +24,9 @@ from runbook.services.versions.routes import Hop, is_older, lost_storage, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, is_only_read, of_image, unsupported
 from runbook.site import HostParameters, Site, zookeeper_archive
 from runbook.steps import yum
+from runbook.steps.installing import DOCKER, MARATHON, MESOS, instead_of_installing
+
+_UNITS = {Component.MESOS: MESOS, Component.MARATHON: MARATHON, Component.DOCKER: DOCKER}
 
 
 @dataclass(frozen=True)
@@ -31,24 +35,50 @@ class VersionSurvey:
 
     zookeeper: the version of its jar. newest_docker: what a host without Docker gets if the parameters pin none.
     storage: as `storage_driver` returns it, if Docker is to be replaced.
+    unpackaged: the components whose daemon is there without the package. refusals: why one cannot be installed.
     """
 
     versions: HostVersions
     zookeeper: str = ""
     newest_docker: Offer | None = None
     storage: tuple[str, str] = ("", "")
+    unpackaged: frozenset[Component] = frozenset()
+    refusals: Mapping[Component, Refusal] = field(default_factory=dict)
 
     @classmethod
     def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> VersionSurvey:
         """Read a host. It changes nothing but yum's cache. Raises FactUnknown, but not for rpm, yum or Docker."""
         versions = HostVersions.read(site, facts)
         zookeeper = zookeeper_jar_version(facts, site.zookeeper.home) if "zookeeper" in host.roles else ""
-        installed, pinned = versions.installed.get(Component.DOCKER), site.docker.version
-        if "docker" in host.roles and not installed and not pinned:
-            return cls(versions, zookeeper, _newest_docker(site, facts))
-        if "docker" in host.roles and installed and pinned not in (None, installed):
-            return cls(versions, zookeeper, storage=storage_driver(facts))
-        return cls(versions, zookeeper)
+        unpackaged, refusals = set(), {}
+        for component in _differing(site, host, versions):
+            package, pinned = package_of(site, component)
+            units = () if component in versions.installed else _UNITS[component]
+            try:
+                if instead_of_installing(facts, package, pinned, units):
+                    unpackaged.add(component)
+            except FactUnknown:
+                raise
+            except StepFailed as error:
+                refusals[component] = Refusal(error.message, error.hint or "")
+        survey = cls(versions, zookeeper, unpackaged=frozenset(unpackaged), refusals=refusals)
+        if Component.DOCKER not in survey.installs(site, host):
+            return survey
+        if Component.DOCKER in versions.installed:
+            return replace(survey, storage=storage_driver(facts))
+        return survey if site.docker.version else replace(survey, newest_docker=_newest_docker(site, facts))
+
+    def installs(self, site: Site, host: HostParameters) -> list[Component]:
+        """Return the components whose package a rollout would install or replace."""
+        left = {*self.unpackaged, *self.refusals}
+        return [component for component in _differing(site, host, self.versions) if component not in left]
+
+
+def _differing(site: Site, host: HostParameters, versions: HostVersions) -> Iterator[Component]:
+    for component in _packaged(host):
+        installed, (_, pinned) = versions.installed.get(component), package_of(site, component)
+        if installed is None or (installed != UNREADABLE and pinned not in (None, installed)):
+            yield component
 
 
 def _newest_docker(site: Site, facts: HostFacts) -> Offer:
@@ -81,7 +111,7 @@ def review(
     hops, refusals = pending(own), [*_refusals(site, host, survey, own)]
     way = f"route: {'; '.join(route(cluster))}" if hops else ""
     for component, refusal in dict.fromkeys(refusals):
-        evidence = f"{refusal.cause}; {way}" if component in hops else refusal.cause
+        evidence = f"{refusal.cause}; {way}" if component in hops.keys() - survey.refusals else refusal.cause
         yield Finding(host.name, component, evidence, refusal.hint, Severity.PROBLEM)
     if hops and not refusals:
         hint = "review the plan, and approve its gates"
@@ -124,6 +154,10 @@ def _refusals(
 ) -> Iterator[tuple[Component, Refusal]]:
     versions = own.hosts[host.name]
     for component in _packaged(host):
+        if component in survey.refusals:
+            yield component, survey.refusals[component]
+        if component in survey.refusals or component in survey.unpackaged:
+            continue
         package, _ = package_of(site, component)
         installed = versions.installed.get(component, "")
         target = _target(site, component, survey)

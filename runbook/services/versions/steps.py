@@ -15,6 +15,7 @@ from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
 from runbook.services.versions.table import CGROUP_V2, Component, VersionRange, conflict
 from runbook.steps import Package, Rpm
+from runbook.steps.installing import MARATHON, MESOS
 
 _RESTART = Change("restart", actions=("restart",))
 
@@ -65,6 +66,8 @@ def _before_upgrade(order: UpgradeOrder, host: str, change: Change) -> Sequence[
 class MesosPackage(Package):
     """The package of Mesos. `needs_cgroup_v1`: refuse a first installation on a host with cgroup v2."""
 
+    units = MESOS
+
     order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
     needs_cgroup_v1: bool = field(default=False, kw_only=True)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
@@ -74,8 +77,8 @@ class MesosPackage(Package):
         return super().touches | {package_mark(self.name)}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if (change := super().plan(state, pending)) is None:
-            return None
+        if (change := super().plan(state, pending)) is None or change.kept:
+            return change
         host = host_of(state)
         hop = Hop(Component.MESOS, installed_version(host, self.name), self.version or "")
         require_hop(hop.component, hop.current, hop.desired)
@@ -96,6 +99,8 @@ class MesosPackage(Package):
 class MarathonPackage(Rpm):
     """The package of Marathon. The file must contain the version of the parameters, which is the one that is judged."""
 
+    units = MARATHON
+
     order: UpgradeOrder = field(kw_only=True, compare=False, repr=False)
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
@@ -104,8 +109,8 @@ class MarathonPackage(Rpm):
         return super().touches | {package_mark(self.package)}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if (change := super().plan(state, pending)) is None:
-            return None
+        if (change := super().plan(state, pending)) is None or change.kept:
+            return change
         hop = Hop(Component.MARATHON, installed_version(host_of(state), self.package), self.version)
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.mesos.version}))

@@ -52,7 +52,7 @@ class ZooKeeper(Chapter):
 
     @property
     def _members(self) -> Hosts:
-        return self.hosts("zookeeper")
+        return self.hosts("zookeeper").for_daemons()
 
     def examine_site(self) -> None:
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
@@ -68,7 +68,7 @@ class ZooKeeper(Chapter):
         Another znode is refused on all hosts while a daemon runs on the former one.
         """
         names = [host.name for host in self.site.hosts if CONNECTION_ROLES.intersection(host.roles)]
-        hosts = self.hosts().only(*names)
+        hosts = self.hosts().only(*names).for_daemons()
         return hosts.apply(connection_steps(hosts), name="/etc/mesos/zk")
 
     @section("2.2.1", "Ids of the members")

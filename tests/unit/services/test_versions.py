@@ -450,14 +450,17 @@ def test_a_host_that_is_down_does_not_block_an_ordinary_restart(cluster: Cluster
 @pytest.mark.parametrize("mode", [Mode.PLAN, Mode.APPLY])
 def test_a_broken_rpm_database_stops_a_chapter_before_its_steps(cluster: Cluster, mode: Mode) -> None:
     cluster(host("?"), OLD, OLD, OLD)
-    with pytest.raises(CheckFailed, match="node1: rpm cannot read the version of Mesos"):
+    with pytest.raises(CheckFailed, match="node1: the package manager cannot read the version of Mesos"):
         review_route(Hosts.of(site(), mode=mode), "mesos_master")
 
 
 def test_a_broken_rpm_database_is_neither_a_missing_package_nor_a_kept_version(cluster: Cluster) -> None:
     cluster(host("?"), OLD, OLD, OLD)
     outcome = may_start(site(), "node1")
-    assert (outcome.holds, outcome.hint) == (False, "repair rpm there: rpm --rebuilddb")
+    assert (outcome.holds, outcome.hint) == (
+        False,
+        "repair the database of packages there: rpm --rebuilddb, or dpkg --audit",
+    )
     for step in (mesos.install(site())[-1], marathon.install(site()), docker.install(site())):
         with pytest.raises(StepFailed, match="rpm"):
             host("?").plan(step)
@@ -536,7 +539,7 @@ def with_jar(version: str, model: ModelHost | None = None) -> ModelHost:
         (site(more="docker: {version: 25.0.5-1}"), 3, with_docker(old()), Severity.WARNING, "route: Docker 26.1.4"),
         (site(), 3, on_cgroup_v2(offered("1.11.1-1")), Severity.PROBLEM, "cgroup v2"),
         (site(), 0, on_cgroup_v2(ModelHost()), None, ""),
-        (site(), 0, replace(OLD, given={InstalledPackage("mesos"): BROKEN_RPM}), Severity.PROBLEM, "rpm cannot read"),
+        (site(), 0, replace(OLD, given={InstalledPackage("mesos"): BROKEN_RPM}), Severity.PROBLEM, "cannot read"),
         (site("1.0.4-1"), 0, OLD, Severity.WARNING, "route: Mesos 0.28.0-1 -> 1.0.4-1"),
         (site("1.4.3-1"), 0, OLD, Severity.PROBLEM, "route: Mesos 0.28.0-1 -> 1.0 "),
         (site(marathon="1.4.13-1"), 0, ModelHost(), Severity.PROBLEM, "needs Mesos 1.1"),

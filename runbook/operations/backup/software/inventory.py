@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, StepFailed
@@ -19,10 +19,12 @@ from runbook.facts.packages import PackageBuild, Providers
 from runbook.facts.system import ProgramPath
 from runbook.operations.backup.software.rebuilding import REBUILT
 from runbook.remote.hosts import Hosts
+from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.site import HostParameters, Site
 from runbook.site.roles import ROLES
 from runbook.steps.images import familiar
+from runbook.steps.installing import DOCKER, MARATHON, MESOS, in_container, installed_as, package_manager, unpackaged
 
 JAVA = "java"
 """The key of Java among the names of packages."""
@@ -101,6 +103,7 @@ class HostSoftware:
     zookeeper: its version; `unknown` without a jar; empty if the host has none.
     lacks: what a new host needs and no backup can have. failure: why the rest is incomplete.
     has_java: whether a Java is in PATH, from a package or not.
+    unsavable: what the host has and the runbook never saves, such as packages of dpkg: the text, by its item.
     """
 
     needs: Mapping[str, tuple[PackageInUse, ...]]
@@ -109,42 +112,22 @@ class HostSoftware:
     lacks: tuple[str, ...] = ()
     failure: str = ""
     has_java: bool = False
+    unsavable: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
         """Read a host. Raises StepFailed if rpm or the file system fails; for Docker see `failure`."""
-        minimal = _with_dependencies(facts, _providers(facts, MINIMAL))
-        if not minimal:
-            raise StepFailed("rpm lists no package")
-        names = packages_of(site, host)
-        installed = _providers(facts, names)
-        roots = {name: [build for build in installed if build.name == name] for name in names}
-        lacks = []
-        java = ""
-        if any("java" in ROLES[role].tools for role in host.roles):
-            java, owners = _java(facts)
-            roots[JAVA] = [owner for owner in owners if owner not in minimal][:1]
-            if not owners:
-                lacks.append(f"Java, which belongs to no package ({java or 'it is not in PATH'})")
-        needs = {
-            key: tuple(map(PackageInUse.of, _with_dependencies(facts, builds, minimal)))
-            for key, builds in roots.items()
-            if builds
-        }
-        lacks += [f"package {name}, which is not installed" for name in names if name not in needs]
-        zookeeper = _zookeeper(facts, site.zookeeper.home) if "zookeeper" in host.roles else ""
-        if "zookeeper" in host.roles and zookeeper in ("", "unknown"):
-            file = "jar" if zookeeper else "zkServer.sh"
-            lacks.append(f"ZooKeeper's {file}, which is not in its directory {site.zookeeper.home}")
-        images: frozenset[UsedImage] = frozenset()
-        failure = ""
+        has_rpm = package_manager(facts) == "rpm"
+        software = _of_rpm(site, host, facts) if has_rpm else _without_rpm(site, host, facts)
+        if "zookeeper" in host.roles and not in_container(facts, "zookeeper"):
+            software = _with_zookeeper(software, facts, site.zookeeper.home, has_rpm)
         try:
             if "docker" in host.roles:
-                images = _images(facts, [image.tag for image in site.images.values()])
+                return replace(software, images=_images(facts, [image.tag for image in site.images.values()]))
         except FactUnknown as error:
-            if site.docker.package in needs:
-                failure = f"Docker does not answer: {error.cause}"
-        return cls(needs, zookeeper, images, tuple(lacks), failure, bool(java))
+            if site.docker.package in software.needs or facts.value(ProgramPath("docker")):
+                return replace(software, failure=f"Docker does not answer: {error.cause}")
+        return software
 
     @property
     def packages(self) -> frozenset[PackageInUse]:
@@ -152,9 +135,70 @@ class HostSoftware:
         return frozenset().union(*self.needs.values())
 
 
+def _of_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
+    minimal = _with_dependencies(facts, _providers(facts, MINIMAL))
+    if not minimal:
+        raise StepFailed("rpm lists no package")
+    names = packages_of(site, host)
+    installed = _providers(facts, names)
+    roots = {name: [build for build in installed if build.name == name] for name in names}
+    lacks, unsavable, java = [], {}, ""
+    if _needs_java(host, facts):
+        java, owners = _java(facts)
+        roots[JAVA] = [owner for owner in owners if owner not in minimal][:1]
+        if not owners:
+            lacks.append(f"Java, which belongs to no package ({java or 'it is not in PATH'})")
+    needs = {
+        key: tuple(map(PackageInUse.of, _with_dependencies(facts, builds, minimal)))
+        for key, builds in roots.items()
+        if builds
+    }
+    units = {site.mesos.package: MESOS, site.marathon.package: MARATHON, site.docker.package: DOCKER}
+    for name in (name for name in names if name not in needs):
+        if daemon := unpackaged(facts, units[name]):
+            support, _ = daemon
+            unsavable[f"package {name}"] = f"package {name}: {support.cause}"
+        else:
+            lacks.append(f"package {name}, which is not installed")
+    return HostSoftware(needs, lacks=tuple(lacks), has_java=bool(java), unsavable=unsavable)
+
+
+def _without_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
+    """Name the packages of a host, with their versions, for those who must install them again."""
+    unsavable = {}
+    for name in packages_of(site, host):
+        try:
+            docker = installed_docker(facts, name) if name == site.docker.package else None
+            package = " ".join(docker or (name, installed_as(facts, name, None))).strip()
+        except FactUnknown:
+            package = name
+        unsavable[f"package {name}"] = f"package {package}: only RPM packages are saved"
+    if _needs_java(host, facts):
+        unsavable["Java"] = "Java: only RPM packages are saved"
+    return HostSoftware({}, unsavable=unsavable)
+
+
+def _needs_java(host: HostParameters, facts: HostFacts) -> bool:
+    """Return whether ZooKeeper or Marathon runs on the host itself. In a container, its image has the Java."""
+    if "zookeeper" in host.roles and not in_container(facts, "zookeeper"):
+        return True
+    return "marathon" in host.roles and not in_container(facts, "marathon")
+
+
+def _with_zookeeper(software: HostSoftware, facts: HostFacts, home: str, has_rpm: bool) -> HostSoftware:
+    version = _zookeeper(facts, home)
+    if version not in ("", "unknown"):
+        return replace(software, zookeeper=version)
+    if not has_rpm:  # Debian's package keeps the jars in /usr/share/java
+        text = f"ZooKeeper: its jar is not in its directory {home}, and only RPM packages are saved"
+        return replace(software, unsavable={**software.unsavable, "ZooKeeper": text})
+    text = f"ZooKeeper's {'jar' if version else 'zkServer.sh'}, which is not in its directory {home}"
+    return replace(software, zookeeper=version, lacks=(*software.lacks, text))
+
+
 def packages_of(site: Site, host: HostParameters) -> list[str]:
     """Return the names of the packages that the roles of a host install."""
-    return sorted({site.value(field) for role in host.roles if (field := ROLES[role].package)})
+    return sorted({site.value(parameter) for role in host.roles if (parameter := ROLES[role].package)})
 
 
 def _providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuild]:

@@ -76,7 +76,8 @@ class ClusterSoftware:
     def absent(self, items: set[str]) -> set[str]:
         """Return those of `items` that no host has. A Java without a package cannot be saved, but is not absent."""
         has_java = any(software.has_java for software in self.hosts.values())
-        return items - self.items - ({_JAVA_ITEM} if has_java else set())
+        unsavable = {item for software in self.hosts.values() for item in software.unsavable}
+        return items - self.items - unsavable - ({_JAVA_ITEM} if has_java else set())
 
 
 class SoftwarePart(Part):
@@ -157,7 +158,7 @@ def _contents(cluster: ClusterSoftware, writer: BackupWriter, lacks: Mapping[str
 def _uncovered(cluster: ClusterSoftware) -> list[str]:
     hosts = {f"another build of {package}": names for package, names in cluster.other_builds.items()}
     for name, software in cluster.hosts.items():
-        texts = list(software.lacks)
+        texts = [*software.lacks, *software.unsavable.values()]
         if cluster.zookeeper and software.zookeeper not in ("", cluster.zookeeper[0]):
             texts.append(f"ZooKeeper's directory (version {software.zookeeper})")
         for text in texts:

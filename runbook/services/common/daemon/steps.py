@@ -15,6 +15,7 @@ from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
 from runbook.steps import Service
+from runbook.steps.installing import MESOS, installed_as, package_manager, unpackaged
 from runbook.steps.services import starts
 from runbook.wording import plural
 
@@ -67,8 +68,10 @@ class BlockUnitStart(_StartBlock):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        if self.exists_on(host) or host.value(InstalledPackage(self.package)) is not None:
+        if self.exists_on(host) or installed_as(host, self.package, None):
             return None
+        if package_manager(host) != "rpm" or unpackaged(host, MESOS if self.unit in MESOS else ()):
+            return None  # the package will not be installed
         return Change("until it is configured", unified_diff(self.path, None, self._content))
 
     def script(self, change: Change) -> str:

@@ -128,8 +128,9 @@ esac
 
 
 @pytest.fixture
-def hosts(fleet: Fleet, tmp_path: Path) -> Iterator[Hosts]:
-    """Two Docker hosts with the same package and image."""
+def hosts(fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hosts]:
+    """Two Docker hosts with the same package and image. They do not show the daemons of this machine."""
+    monkeypatch.setattr("runbook.steps.installing.daemon_processes", lambda *_: [])
     top = tmp_path / "installed"
     top.mkdir()
     for name, content in INSTALLED.items():
@@ -137,7 +138,7 @@ def hosts(fleet: Fleet, tmp_path: Path) -> Iterator[Hosts]:
     header = RpmHeader.parse(HEADER)
     header.set_strings(Tag.DIRNAMES, [f"{tmp_path}/".encode(), f"{top}/".encode()])
     for server in fleet.servers.values():
-        for name, text in {"rpm": RPM, "docker": DOCKER, "yum": "exit 1", "systemctl": "exit 3"}.items():
+        for name, text in {"rpm": RPM, "docker": DOCKER, "yum": "exit 1", "systemctl": "echo none"}.items():
             server.program(name, text)
         (server.home / "header").write_text(header.serialize().removeprefix(MAGIC).hex())
         (server.home / "build").write_text(build_of(header.serialize()))

@@ -30,6 +30,7 @@ from runbook.facts.disks import Disk, XfsHasFileTypes
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage
+from runbook.facts.processes import Processes, ProcessTable
 from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ReaderId
 from runbook.facts.units import FailedUnits, SystemState
 from runbook.facts.yum import Offer, OfferedPackage
@@ -305,7 +306,8 @@ def test_directories_in_zookeeper_env_must_match_the_parameters(
         (ready("", without="docker", given={LoadableModule: False}), "[zookeeper]", OK, ""),
         (ready("", without="docker"), ROLES, OK, ""),
         (ready("docker-ce"), ROLES, PROBLEM, "docker-ce is installed"),
-        (ready(""), ROLES, PROBLEM, "belongs to no package"),
+        (ready(""), ROLES, OK, ""),  # it runs, so nothing is installed
+        (ready("", given={Processes: ProcessTable({})}), ROLES, PROBLEM, "belongs to no package"),
         (ready("container-selinux", without="docker"), ROLES, PROBLEM, "conflicts"),
         (ready("docker-selinux", "docker", without="docker"), ROLES, PROBLEM, "docker is installed"),
         (ready("docker-engine", "container-selinux"), ROLES, OK, ""),  # installed in spite of it

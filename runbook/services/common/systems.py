@@ -1,0 +1,33 @@
+"""Hosts whose daemons the runbook cannot stop and start, because they do not run systemd."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from runbook.errors import StepFailed
+from runbook.facts.system import DaemonSupport, SupportLevel
+from runbook.remote.checks import CheckOutcome, check
+from runbook.remote.engine.guarding import daemon_support
+from runbook.remote.hosts import Hosts
+
+
+def _unsupported(hosts: Hosts) -> dict[str, DaemonSupport]:
+    """Return the support of each such host, by its name. One that does not answer is left to the caller's steps."""
+    members = {host.name: host for host in hosts}
+    answers = hosts.examine(lambda host: daemon_support(hosts.site, members[host.name], host))
+    supports = {name: answer for name, answer in answers.items() if isinstance(answer, DaemonSupport)}
+    return {name: support for name, support in supports.items() if support.level < SupportLevel.CHANGE}
+
+
+def require_systemd(hosts: Hosts, action: str) -> None:
+    """Raise StepFailed if one of these hosts does not run systemd. `action`: such as `drain`."""
+    for name, support in _unsupported(hosts).items():
+        raise StepFailed(f"cannot {action} {name}: {support.cause}", support.hint)
+
+
+def with_systemd(claim: str, hosts: Hosts) -> Hosts:
+    """Return the hosts without the selected ones that lack systemd, and record `claim` as not evaluated for these."""
+    unsupported = _unsupported(hosts.selected())
+    for name, support in unsupported.items():
+        check(f"{claim} on {name}", partial(CheckOutcome.not_evaluated, support.cause), mode=hosts.mode)
+    return hosts.only(*(host.name for host in hosts if host.name not in unsupported))

@@ -1,0 +1,128 @@
+"""Where a step may install a package: only with RPM, and never beside a daemon that came from elsewhere."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts.contained import ContainedProcess, contained_processes
+from runbook.facts.daemons import daemon_processes
+from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, DockerInfo
+from runbook.facts.files import FileText, PathStatus
+from runbook.facts.packages import InstalledPackage
+from runbook.facts.processes import ProcessDetails
+from runbook.facts.system import DaemonSupport, Platform, SupportLevel, support_for
+from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.engine.step import Change
+
+MESOS, MARATHON, DOCKER = ("mesos-master", "mesos-slave"), ("marathon",), ("docker",)
+"""The units of each package."""
+
+_PROCESSES = {
+    "zookeeper": ("java", ".*QuorumPeerMain"),
+    "mesos-master": ("mesos-master", ".*"),
+    "mesos-slave": ("mesos-(slave|agent)", ".*"),
+    "marathon": ("java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"),
+    "docker": (DAEMON_NAMES, DAEMON_WORD),
+}
+"""The name of each unit's daemon, and one of its arguments."""
+_NUMBERS = r"\d+\.\d+\.\d+"
+
+
+def installed_as(host: HostFacts, name: str, desired: str | None) -> str:
+    """Return the version of a package for a comparison with `desired`; empty if there is none. Raises FactUnknown.
+
+    With dpkg, the release names the distribution and its build, as in `0.28.0-2.0.16.ubuntu1404`. The runbook cannot
+    replace one by another, so a package with the desired version of the program counts as the desired one.
+    """
+    package = host.value(InstalledPackage(name)) if has_packages(host, name) else None
+    if package is None:
+        return ""
+    if desired in (None, package.version) or _numbers(package.version) != _numbers(desired or ""):
+        return package.version
+    return str(desired) if package_manager(host) == "dpkg" else package.version
+
+
+def has_packages(host: HostFacts, name: str) -> bool:
+    """Return whether the host has rpm or dpkg. An answer about the package `name` proves that."""
+    if not isinstance(host[InstalledPackage(name)], Unknown):
+        return True
+    platform = host[Platform()]
+    return not isinstance(platform, Found) or bool(platform.value.package_manager)
+
+
+def package_manager(host: HostFacts) -> str:
+    """Return rpm, dpkg, or nothing. Raises FactUnknown."""
+    return host.need(Platform()).package_manager
+
+
+def _numbers(version: str) -> str:
+    match = re.search(_NUMBERS, version)
+    return match[0] if match else version
+
+
+def require_rpm(host: HostFacts, action: str) -> None:
+    """Raise StepFailed unless rpm manages the host. `action`: such as `install nc`."""
+    platform = host.need(Platform())
+    if platform.package_manager != "rpm":
+        support_for(platform).require(SupportLevel.INSTALL, action)
+
+
+def unpackaged(host: HostFacts, units: Iterable[str]) -> tuple[DaemonSupport, str] | None:
+    """Find a daemon of a package that is not installed. Return its support, and its version if that shows.
+
+    Return None if none runs, or only one whose package was removed under it. Raises FactUnknown.
+    """
+    for unit in units:
+        for process in daemon_processes(host, *_PROCESSES[unit]):
+            if not _was_removed(host, unit):
+                return support_for(host.need(Platform()), is_packaged=False), _version_of(host, unit, process)
+        if unit not in DOCKER and (contained := in_container(host, unit)):
+            support = support_for(host.need(Platform()), container=contained.container.name)
+            return support, _version_of(host, unit, contained.process)
+        if package_manager(host) != "rpm" and host.value(Unit(unit)):  # it is stopped
+            return support_for(host.need(Platform())), ""
+    return None
+
+
+def in_container(host: HostFacts, unit: str) -> ContainedProcess | None:
+    """Return the daemon of a unit if it runs in a container instead. Raises FactUnknown."""
+    return next(iter(contained_processes(host, *_PROCESSES[unit])), None)
+
+
+def _was_removed(host: HostFacts, name: str) -> bool:
+    unit = host.value(Unit(name))
+    if unit is None:
+        return False
+    return unit.load == NO_UNIT.load or (bool(unit.fragment) and host.value(PathStatus(unit.fragment)) is None)
+
+
+def _version_of(host: HostFacts, unit: str, process: ProcessDetails) -> str:
+    if unit in DOCKER:
+        report = host[DockerInfo()]
+        return _numbers(report.value.values.get("Server Version", "")) if isinstance(report, Found) else ""
+    if unit in MARATHON:
+        pattern, text = rf"marathon-(?:assembly-)?({_NUMBERS})", " ".join(process.arguments)
+    else:
+        maps = host.value(FileText(f"/proc/{process.pid}/maps"))
+        pattern, text = rf"/libmesos-({_NUMBERS})", (maps.content or b"").decode(errors="replace") if maps else ""
+    match = re.search(pattern, text)
+    return match[1] if match else ""
+
+
+def instead_of_installing(host: HostFacts, name: str, desired: str | None, units: Iterable[str] = ()) -> Change | None:
+    """Judge a package that differs from the desired one. Return None if the runbook may install it.
+
+    If the daemon of one of its `units` came from elsewhere, return a change that only reports that. Raises StepFailed
+    if that daemon has another version, or if rpm does not manage the host.
+    """
+    installed = installed_as(host, name, desired)
+    if not installed and (daemon := unpackaged(host, units)):
+        support, version = daemon
+        if version and desired and version != _numbers(desired):
+            support.require(SupportLevel.INSTALL, f"replace {name} {version} by {desired}")
+        summary = f"not evaluated: {name} is there without this package, and stays as it is: {support.cause}"
+        return Change(summary, kept=True, is_evaluated=False)
+    require_rpm(host, f"replace {name} {installed} by {desired}" if installed else f"install {name}")
+    return None
