@@ -21,6 +21,7 @@ from runbook.services.mesos import tables
 from runbook.services.mesos.client import MesosMaster, MesosSlave, State, _Daemon
 from runbook.services.mesos.diagnose import KNOWN, slave_warnings
 from runbook.services.mesos.election import Election, MasterRecord, MasterView, address_of, judge_masters
+from runbook.services.mesos.model import SCALARS
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.site.ports import PortRanges
 
@@ -263,8 +264,10 @@ def tasks_table(state: State, *, slave_id: str | None = None) -> pd.DataFrame:
             "updated": reports[-1].get("timestamp"),
         }
 
-    rows = (row(task) for _, task in tables.listed_tasks(state))
-    types = dict.fromkeys(tables.SCALARS, "float64") | dict.fromkeys(("orphan", "healthy"), "boolean")
+    frameworks = (*state["frameworks"], *state.get("completed_frameworks", ()))
+    lists = [item.get(kind, ()) for item in frameworks for kind in ("tasks", "unreachable_tasks", "completed_tasks")]
+    rows = (row(task) for tasks in (*lists, state.get("orphan_tasks", ())) for task in tasks)
+    types = dict.fromkeys(SCALARS, "float64") | dict.fromkeys(("orphan", "healthy"), "boolean")
     columns = "name host orphan healthy cpus mem disk ports image running_since updated"
     tasks = widened(tables.tasks_table(state), rows, columns, running_since=TIME, updated=TIME, **types)
     return tasks if slave_id is None else tasks[tasks["slave_id"] == slave_id].reset_index(drop=True)

@@ -50,7 +50,7 @@ def test_no_app_lacks_a_task_while_a_slave_is_drained(operate: Operate, site: Si
         gate["plan"] for gate in planned.having("gate_expected")
     ]
     assert sizes(marathon) == before
-    assert host not in Registrations.ask(site).entries
+    assert host not in Registrations.ask(site).slaves
     assert operate("drain_slaves", yes=False, hosts=host).outcome == "ok"
     assert operate("return_slaves", mode="verify", hosts=host).outcome == "drift"
 
@@ -123,5 +123,5 @@ def test_hosts_are_maintained_in_turn_until_the_command_fails(
         operate("drain_slaves", hosts="node1,node2,node3", command=command)
     maintained = (tmp_path / "maintained").read_text().splitlines()
     assert maintained == [f"{host.name} {host.address}" for host in site.hosts[:2]]
-    assert Registrations.ask(site).entries.keys() == {"node1", "node3"}
+    assert Registrations.ask(site).slaves.keys() == {"node1", "node3"}
     assert marathon.app(site.mysql.app)["tasksRunning"] == 1

@@ -29,7 +29,7 @@ REBUILT = "rpm -q --qf '%{BUILDHOST}\n' mesos docker-engine"
 def is_given_up(site: Site, node: Node) -> bool:
     """Return whether Mesos has removed the slave of a node, and its tasks run elsewhere."""
     slaves = Registrations.ask(site)
-    if slaves.problem is not None or node.name in slaves.entries:
+    if slaves.problem is not None or node.name in slaves.slaves:
         return False
     with suppress(ServiceError), Marathon.of(site) as marathon:
         has_left = all(task["host"] != node.address for task in marathon.tasks())

@@ -147,7 +147,7 @@ def test_a_restarted_slave_keeps_its_tasks(
     ask(node, "touch /etc/mesos-slave/hostname")
     result = open_chapter(MesosSlaves, "apply").start()
     assert [(step.host, step.step) for step in result.having(Status.CHANGED)] == [(node.name, "service mesos-slave")]
-    assert Registrations.ask(site).entries[node.name]["id"] == slave_id
+    assert Registrations.ask(site).slaves[node.name].id == slave_id
     assert ask(node, f"pgrep -xf '{LONG.removeprefix('exec ')}'") == process
 
 
@@ -189,9 +189,9 @@ def test_a_setting_that_costs_tasks_needs_an_approval(
         chapter.start()
         chapter.registered()
         framework.status("long", "TASK_LOST")
-        entry = Registrations.ask(site).entries[node.name]
-        assert entry["attributes"] == {"rack": "r3"}
-        assert entry["id"] != slave_id
+        entry = Registrations.ask(site).slaves[node.name]
+        assert entry.attributes == {"rack": "r3"}
+        assert entry.id != slave_id
         assert ask(node, executors(slave_id)) == ""
         assert not chapter.leftovers().having(Status.CHANGED)
         assert ask(node, "ls -d /var/lib/mesos/replicated_log /var/lib/mesos/meta/slaves/" + slave_id)

@@ -60,7 +60,6 @@ class FakeSlaves:
         self.endpoint = SimpleNamespace(get=self._get, request=self._post)
         monkeypatch.setattr(Marathon, "of", lambda site: self)
         monkeypatch.setattr(Masters, "leader", lambda masters: self)
-        monkeypatch.setattr(Masters, "state", lambda masters: self.state())
         monkeypatch.setattr(
             "runbook.operations.drain.chapter.forecasts", lambda site, hosts: {h.name: Forecast(h.name) for h in hosts}
         )

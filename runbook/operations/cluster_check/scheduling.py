@@ -53,7 +53,7 @@ class SchedulerNumbers:
             return cls(views, slaves)
         with Marathon.of(site) as marathon:
             try:
-                names = host_names(site, slaves.state or {})
+                names = host_names(site, slaves.cluster or {})
                 return cls(views, slaves, marathon.views(), marathon.deployments(), marathon.tasks(), names)
             except ServiceError as error:
                 return cls(views, slaves, marathon.views(), error)
@@ -200,8 +200,8 @@ def versions(
     yield from _same("Docker", docker, Severity.WARNING, "set docker.version, and run chapter 5")
     if numbers.slaves is not None and masters:
         oldest, newest = min(masters.values(), key=version_numbers), max(masters.values(), key=version_numbers)
-        for host, entry in numbers.slaves.entries.items():
-            version = str(entry.get("version", oldest))
+        for host, slave in numbers.slaves.slaves.items():
+            version = slave.version or oldest
             if version_numbers(version) > version_numbers(oldest):
                 evidence = f"the slave has {version}, but a master has {oldest}"
                 yield Finding(

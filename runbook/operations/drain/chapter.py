@@ -87,10 +87,10 @@ class SlaveOperation(Operation):
         self, site: Site, masters: Masters, host: HostParameters, apps: set[str], forecast: DrainForecast
     ) -> None:
         """Raise CheckFailed if another drain has left a surplus in `apps`, which scaling would make permanent."""
-        draining, entries = masters.leader().draining(), Registrations.ask(site).entries
+        draining, entries = masters.leader().draining(), Registrations.ask(site).slaves
         for other in site.having("mesos_slave"):
             if other.name in entries and other.name not in (host.name, *self._before(host)):
-                is_draining = ip_of(other) in draining or entries[other.name].get("deactivated")
+                is_draining = ip_of(other) in draining or entries[other.name].deactivated
                 if is_draining and (raised := apps & _surpluses(self._sizes(other), forecast, other).keys()):
                     message = f"the unfinished drain of {other.name} has left {', '.join(sorted(raised))} scaled up"
                     raise CheckFailed(message, f"first drain {other.name} again, or return it")

@@ -18,7 +18,6 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import Registrations
-from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
 
 
@@ -95,9 +94,9 @@ class DrainForecast:
     def __init__(
         self, registrations: Registrations, apps: Iterable[App], tasks: Iterable[Task], marathon: Marathon | None = None
     ) -> None:
-        assert registrations.state is not None
-        cluster = ClusterState.of(registrations.state)
-        self._ids = {host: entry["id"] for host, entry in registrations.entries.items()}
+        cluster = registrations.cluster
+        assert cluster is not None
+        self._ids = {host: slave.id for host, slave in registrations.slaves.items()}
         self._names = {slave.id: slave.hostname for slave in cluster.slaves}
         self._names |= {slave: host for host, slave in self._ids.items()}
         capacity = ClusterCapacity(sorted(cluster.slaves, key=lambda slave: slave.hostname))

@@ -42,12 +42,12 @@ def registered_hostname(site: Site, host: str) -> str:
         return ""
     try:
         with masters_of(site) as masters:
-            state = masters.state()
+            state = masters.cluster()
     except ServiceError:
         return ""
     names = host_names(site, state)
-    slaves = sorted(state["slaves"], key=lambda slave: not slave["active"])  # an earlier registration may be listed
-    return next((slave["hostname"] for slave in slaves if names.get(slave["hostname"]) == host), "")
+    slaves = sorted(state.slaves, key=lambda slave: not slave.active)  # an earlier registration may be listed
+    return next((slave.hostname for slave in slaves if names.get(slave.hostname) == host), "")
 
 
 def as_capacity(slaves: Slaves) -> ClusterCapacity:

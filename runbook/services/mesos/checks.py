@@ -454,26 +454,19 @@ def masters_complete(site: Site, selected: Sequence[HostParameters] | None = Non
 class Registrations:
     """The slaves of a site at one moment, as the leader lists them.
 
-    `addresses`: the `ip:port` of each slave, by host name. `state`: the state from the leader; None if no leader
-    answered, in which case `problem` is the error. `entries`: the entry of each registered slave in that state, by host
-    name.
+    `addresses`: the `ip:port` of each slave, by host name. `cluster`: the state from the leader; None if no leader
+    answered, in which case `problem` is the error.
     """
 
     addresses: Mapping[str, str]
-    state: State | None = None
+    cluster: ClusterState | None = None
     problem: RunbookError | None = None
-    entries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-
-    @cached_property
-    def cluster(self) -> ClusterState | None:
-        """The state from the leader; None if no leader answered."""
-        return None if self.state is None else ClusterState.of(self.state)
 
     @cached_property
     def slaves(self) -> Mapping[str, SlaveRecord]:
-        """Each registered slave, by host name."""
-        by_id = {slave.id: slave for slave in self.cluster.slaves} if self.cluster else {}
-        return {host: by_id[entry["id"]] for host, entry in self.entries.items()}
+        """The registered slaves, by host name. One at another port counts only if none is at the host's `ip:port`."""
+        by_ip = self.cluster.slaves_at(set(self.addresses.values())) if self.cluster else {}
+        return {host: by_ip[_ip(address)] for host, address in self.addresses.items() if _ip(address) in by_ip}
 
     @classmethod
     def ask(cls, site: Site) -> Registrations:
@@ -481,25 +474,14 @@ class Registrations:
         addresses = _addresses(site, "mesos_slave", site.mesos.slave.port)
         with masters_of(site) as masters:
             try:
-                return cls.of(addresses, masters.state())
+                return cls(addresses, masters.cluster())
             except ServiceError as error:
                 return cls(addresses, problem=error)
 
     @classmethod
     def of(cls, addresses: Mapping[str, str], state: State) -> Registrations:
-        """Find the slave of each host in the state of the leader.
-
-        A slave at another port is used only if none is listed at the host's `ip:port`. Among equals the active one is
-        used: a slave that registered again is listed beside its earlier registration.
-        """
-        expected = set(addresses.values())
-
-        def rank(slave: State) -> tuple[bool, bool]:
-            return address_of(slave["pid"]) in expected, bool(slave["active"])
-
-        by_ip = {_ip(address_of(slave["pid"])): slave for slave in sorted(state["slaves"], key=rank)}
-        entries = {host: by_ip[_ip(address)] for host, address in addresses.items() if _ip(address) in by_ip}
-        return cls(addresses, state, entries=entries)
+        """Return the registrations in the JSON of `MesosMaster.state`."""
+        return cls(addresses, ClusterState.of(state))
 
     def at_other_ports(self, host: str) -> list[SlaveRecord]:
         """Return the active slaves at the IP address of a host whose port is not that of the parameters."""

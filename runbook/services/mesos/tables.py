@@ -11,7 +11,7 @@ display: decide on the types of `model`. They are built by column, which is fast
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -20,9 +20,7 @@ import pandas as pd
 
 from runbook.services.common.typed_table import TIME, Schema, typed_table
 from runbook.services.mesos.client import State
-from runbook.services.mesos.model import SCALARS as SCALARS
-from runbook.services.mesos.model import TERMINAL as TERMINAL
-from runbook.services.mesos.model import ClusterState, FrameworkRecord, MesosAmounts, SlaveRecord
+from runbook.services.mesos.model import SCALARS, ClusterState, FrameworkRecord, MesosAmounts, SlaveRecord
 from runbook.services.mesos.resources import scalar
 
 SLAVES: Schema = {
@@ -186,17 +184,6 @@ def metrics_table(metrics: Mapping[str, float]) -> pd.DataFrame:
     """Return the metrics in `KEY_METRICS` with value and meaning. The value is NaN if the master does not report it."""
     values = [metrics.get(name, np.nan) for name in KEY_METRICS]
     return typed_table(METRICS, {"metric": list(KEY_METRICS), "value": values, "meaning": list(KEY_METRICS.values())})
-
-
-def listed_tasks(state: State) -> Iterator[tuple[str | None, Mapping[str, Any]]]:
-    """Yield the name of the framework and the task, for every task. The name is None for orphan tasks."""
-    for framework in (*state["frameworks"], *state.get("completed_frameworks", ())):
-        # from 1.2 on the tasks of a lost slave are listed separately
-        for tasks in ("tasks", "unreachable_tasks", "completed_tasks"):
-            for task in framework.get(tasks, ()):
-                yield framework.get("name"), task
-    for task in state.get("orphan_tasks", ()):
-        yield None, task
 
 
 def attributes_text(slave: SlaveRecord) -> str:

@@ -82,7 +82,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     def registrations(site: Site) -> Registrations:
         if cluster.slaves is None:
             return Registrations({}, problem=NoLeader("no master leads"))
-        return Registrations({}, {"slaves": cluster.slaves})
+        return Registrations.of({}, {"slaves": cluster.slaves})
 
     def apps(marathon: Marathon) -> list[dict[str, Any]]:
         if cluster.marathon is None:

@@ -23,7 +23,7 @@ def placement(hosts: str, offered: dict[str, float] | None = None, **fields: Any
         slave |= {"used_resources": {}, "attributes": {"rack": "r1"}, "resources": slave["resources"] | {"mem": 768}}
         slave["resources"] |= offered or {}
     registrations = Registrations.of(ADDRESSES, state)
-    tasks = [task(number, slaveId=registrations.entries[f"node{host}"]["id"]) for number, host in enumerate(hosts)]
+    tasks = [task(number, slaveId=registrations.slaves[f"node{host}"].id) for number, host in enumerate(hosts)]
     app = in_11({"id": "hello", "cpus": 0.1, "mem": 16, "instances": len(hosts)}) | fields
     return DrainForecast(registrations, [app], tasks)
 

@@ -186,7 +186,7 @@ def test_of_several_registrations_of_an_ip_the_active_one_counts() -> None:
     old, new = state["slaves"][:2]
     old["pid"], new["pid"] = "slave(1)@127.0.0.1:5051", "slave(1)@127.0.0.1:5051"
     old["active"] = False
-    assert Registrations.of(SLAVES, state).entries["node1"]["id"] == new["id"]
+    assert Registrations.of(SLAVES, state).slaves["node1"].id == new["id"]
     new["active"] = False
     outcome = Registrations.of(SLAVES, state).registered(["node1"])
     assert (outcome.holds, outcome.text) == (False, "node1: does not answer the leader")

@@ -50,15 +50,8 @@ def test_a_recorded_state_keeps_its_slaves_and_tasks(name: str) -> None:
 
 def test_null_fields_have_their_defaults() -> None:
     slave = {"id": "S0", "hostname": "a", "attributes": None, "resources": {"cpus": 2, "ports": None}, "version": None}
-    task = {
-        "id": "t",
-        "framework_id": "F",
-        "slave_id": "S0",
-        "state": "TASK_RUNNING",
-        "statuses": None,
-        "container": None,
-    }
-    framework = {"id": "F", "name": None, "tasks": [task], "completed_tasks": None}
+    task = {"id": "t", "framework_id": "F", "slave_id": "S0", "state": "TASK_RUNNING", "statuses": None}
+    framework = {"id": "F", "name": None, "tasks": [task | {"container": None}], "completed_tasks": None}
     cluster = decoded({"pid": "m", "leader": None, "orphan_tasks": None, "slaves": [slave], "frameworks": [framework]})
     assert cluster.slaves == [SlaveRecord("S0", "a", resources=MesosAmounts(cpus=2))]
     assert [(str(task), task.in_docker) for task in cluster.live_tasks] == [("t (TASK_RUNNING, F)", False)]

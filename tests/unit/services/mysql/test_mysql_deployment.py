@@ -22,6 +22,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.client import Masters
+from runbook.services.mesos.model import ClusterState
 from runbook.services.mysql import deployment, durability, prerequisites, steps
 from runbook.services.mysql.chapter import MySql
 from runbook.services.mysql.deployment import DeployedMySql
@@ -111,12 +112,12 @@ def test_server_does_not_start_empty_on_another_host_even_with_yes(cluster: Clus
 def test_app_is_tied_to_the_name_of_the_active_slave(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     listed = [("127.0.0.1", 1, False), ("web.test", 2, True), ("DB.test", 1, True)]
     slaves = [{"id": name, "hostname": name, "pid": f"s@127.0.0.{n}:5051", "active": up} for name, n, up in listed]
-    monkeypatch.setattr(Masters, "state", lambda masters: {"slaves": slaves})
+    monkeypatch.setattr(Masters, "cluster", lambda masters: ClusterState.of({"slaves": slaves}))
     assert slave_hostname(cluster.site()) == "DB.test"
 
 
 def test_app_keeps_its_name_for_a_slave_that_is_down(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Masters, "state", lambda masters: {"slaves": []})
+    monkeypatch.setattr(Masters, "cluster", lambda masters: ClusterState.of({}))
     monkeypatch.setattr(steps, "host_names", lambda site: {"db.test": "node1"})
     cluster.marathon.put(mysql_app(cluster.site(), "db.test"))
     assert [slave_hostname(cluster.site(mysql)) for mysql in ("", "host: node2")] == ["db.test", "127.0.0.2"]
