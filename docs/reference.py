@@ -31,7 +31,9 @@ import runbook.steps
 from docs import versions
 from runbook import cli
 from runbook.remote.engine.step import Step
+from runbook.services.common.daemon.costs import COSTS, Cost, CostRow
 from runbook.site import schema, values
+from runbook.site.roles import ROLES
 
 ROOT = Path(__file__).parents[1]
 PLACE = re.compile(r"^<!-- generated: ([\w-]+).*-->$", re.MULTILINE)
@@ -301,12 +303,25 @@ def _deviations() -> str:
     return "\n".join(lines)
 
 
+def _costs() -> str:
+    lines = []
+    for role, rows in COSTS.items():
+        restart = " ".join(row.names for row in rows if row.cost is Cost.RESTART)
+        lines += [f"## {ROLES[role].title}", "", "| settings | cost | why |", "| --- | --- | --- |"]
+        for row in (CostRow(Cost.RESTART, restart), *(row for row in rows if row.cost is not Cost.RESTART)):
+            names = ", ".join(f"`{name}`" for name in row.names.split())
+            lines.append(f"| {names} | {row.cost.value} | {row.effect} |")
+        lines.append("")
+    return "\n".join(lines)
+
+
 PARTS: Mapping[str, Callable[[], str]] = {
     "parameters": _parameters,
     "commands": _commands,
     "steps": _steps,
     "exit-statuses": _exit_statuses,
     "deviations": _deviations,
+    "costs": _costs,
 }
 
 

@@ -35,6 +35,11 @@ hosts:
       cpus: null
       mem: null
       attributes: {} # added to mesos.slave.attributes
+      flags: {} # added to mesos.slave.flags; the value of the host takes precedence
+    zookeeper: {settings: {}} # likewise, for zookeeper.settings
+    master: {flags: {}} # likewise, for mesos.master.flags
+    marathon: {flags: {}} # likewise, for marathon.flags
+    docker: {settings: {}} # likewise, for docker.settings
   - name: node2
     address: 10.142.233.155
     roles: [zookeeper, mesos_master, mesos_slave, marathon, docker]
@@ -62,6 +67,7 @@ zookeeper:
   sync_limit: 5 # ticks
   lock_path: /runbook # below it is the lock against rollouts from other machines; null: no lock
   lock_digest: null # a reference to `user:password` for it (digest scheme), for instance env:RUNBOOK_ZOOKEEPER_DIGEST
+  settings: {} # further keys of zoo.cfg, for instance {maxClientCnxns: 200}; null removes one
   # Names (with * and ?) of settings in zoo.cfg, and of Java properties zookeeper.NAME, that others maintain and that are
   # not reported as drift. The default: what Hadoop's distribution sets, and interfaces for status queries.
   allowed_settings: [autopurge.*, 4lw.commands.whitelist, admin.*]
@@ -84,6 +90,7 @@ mesos:
     work_dir: /var/lib/mesos # contains the replicated log
     log_dir: /var/log/mesos # (2.2.7)
     allow_even: false # true: accept an even number of masters, or one
+    flags: {} # further flags, and variables in capitals, for instance {offer_timeout: 1mins}; null removes one
     # Settings that administrators maintain: they are neither changed nor reported as drift.
     allowed_flags: [] # names of flags or variables, for instance [max_slave_ping_timeouts, ULIMIT]
     allowed_drop_ins: [] # file names of drop-ins of the unit, for instance [limits.conf]
@@ -98,6 +105,7 @@ mesos:
     mem: null # MB; null: all memory less 1 GB
     attributes: {} # for instance {rack: r1}
     allow_cgroup_v2: false # true: accept hosts with only cgroup v2, on which Apache's releases do not start
+    flags: {} # as for the master, for instance {docker_stop_timeout: 10secs}
     allowed_flags: [] # as for the master, for instance [gc_delay]
     allowed_drop_ins: [] # as for the master
 
@@ -120,6 +128,7 @@ marathon:
   https_port: null # the port at which it speaks HTTPS, which the runbook then uses
   disable_http: false # whether it runs with --disable_http
   ca: null # the CA of its certificates; null: the public CAs
+  flags: {} # as for the master, for instance {task_launch_timeout: 600000}
   allowed_flags: [] # as for the master, for instance [event_subscriber, JAVA_OPTS]
   allowed_drop_ins: [] # as for the master
 
@@ -127,6 +136,7 @@ marathon:
 docker:
   package: docker-engine
   version: null # null: the newest version in the yum repository; 1.11.1 in the document (0.3)
+  settings: {} # keys of daemon.json, for instance {log-level: warn}; null removes one
   allowed_drop_ins: [] # as for the master, for instance [http-proxy.conf]
 
 # (6) MySQL as a Docker task of Marathon.

@@ -151,6 +151,18 @@ class DockerInfo(DockerFact[DockerReport]):
         return dict.fromkeys(asked, Found(DockerReport(values, tuple(warnings), _insecure_registries(fetched.out))))
 
 
+@dataclass(frozen=True)
+class DaemonHelp(DockerFact[str]):
+    """The options of the installed daemon, as its `--help` prints them."""
+
+    script = f"{IF_INSTALLED}command -v dockerd >/dev/null && exec dockerd --help\nexec docker daemon --help"
+
+    @classmethod
+    def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:
+        text = fetched.out + fetched.err
+        return dict.fromkeys(asked, Found(text)) if "--storage-driver" in text else {}
+
+
 def _insecure_registries(report: str) -> tuple[str, ...] | None:
     match = re.search(r"(?m)^( *)Insecure Registries:\n((?:\1 +\S+$\n?)*)", report)
     return tuple(match[2].split()) if match else None

@@ -121,7 +121,7 @@ def _line(name: str, old: str, new: str) -> str:
 def _states(history: History, titles: Mapping[str, str], texts: bool) -> Iterator[tuple[Subject, str]]:
     """Yield what a record states about each subject: one line, then the difference that was found, without noise."""
     yield Subject("outcome", "outcome"), str(history.outcome)
-    for name, value in _values(_with_defaults(history.opened["parameters"])):
+    for name, value in _values(with_defaults(history.opened["parameters"])):
         yield Subject("parameters", name), value
     for host, versions in history.versions.items():
         for software, version in versions.items():
@@ -147,7 +147,7 @@ def without_noise(text: str) -> str:
     return NOISE.sub("…", text)
 
 
-def _with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
+def with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
     """Return the parameters of a record with the defaults of those that its version did not have yet."""
 
     def filled(values: Any, model: type[BaseModel]) -> Any:
@@ -159,9 +159,11 @@ def _with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
                 complete[name] = filled(values[name], type(field.default))
         return complete
 
+    approvers = parameters.get("approvers", {})
+    is_one_number = 2 * len(approvers) > len(GATES) and len(set(approvers.values())) == 1  # it covers later gates too
     return {
         **filled(parameters, SiteParameters),
-        "approvers": dict.fromkeys(GATES, 1) | parameters.get("approvers", {}),
+        "approvers": dict.fromkeys(GATES, max(approvers.values()) if is_one_number else 1) | approvers,
         "hosts": [filled(host, HostParameters) for host in parameters["hosts"]],
     }
 

@@ -7,8 +7,6 @@ from typing import Annotated, Literal
 
 from pydantic import BeforeValidator, JsonValue
 
-from runbook.site.values import FlagName, SettingName
-
 DaemonRole = Literal["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 """The roles whose daemon has settings."""
 
@@ -31,11 +29,11 @@ def _as_text(value: object) -> object:
 SettingText = Annotated[str | None, BeforeValidator(_as_text)]
 """A value as the daemon reads it. A switch is `true` or `false`. None: the setting must not be set."""
 
-DeclaredFlags = dict[FlagName, SettingText]
+DeclaredFlags = dict[str, SettingText]
 """Flags of Mesos or Marathon without their dashes, and variables of their environment in capitals."""
 
-DeclaredProperties = dict[SettingName, SettingText]
+DeclaredProperties = dict[str, SettingText]
 """Keys of zoo.cfg."""
 
-DeclaredJson = dict[SettingName, JsonValue]
+DeclaredJson = dict[str, JsonValue]
 """Keys of daemon.json."""

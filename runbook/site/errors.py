@@ -60,6 +60,10 @@ _EXPECTED: Mapping[str, tuple[str, str]] = {
 """The expected kind of value and the hint, by the type of pydantic's error."""
 
 
+_CONFUSED = {"flags": "settings", "settings": "flags"}
+"""Keys that mean the same in the sections of different daemons."""
+
+
 def _location(detail: ErrorDetails) -> Location:
     return tuple(part for part in detail["loc"] if part != "[key]")
 
@@ -72,7 +76,9 @@ def _explanation(detail: ErrorDetails, location: Location, model: type[BaseModel
             return context["message"], context["hint"]
         case "extra_forbidden":
             known = _known_keys(location[:-1], model)
-            return "unknown parameter", did_you_mean(str(location[-1]), known) or f"known here: {', '.join(known)}"
+            meant = _CONFUSED.get(str(location[-1]), "")
+            guess = did_you_mean(meant if meant in known else str(location[-1]), known)
+            return "unknown parameter", guess or f"known here: {', '.join(known)}"
         case "missing":
             return "required parameter missing", f"add `{location[-1]}: …`"
         case "literal_error":

@@ -7,19 +7,23 @@ is refused, this rule is skipped and the others are still checked, so that refus
 from __future__ import annotations
 
 import itertools
+import operator
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from typing import Any
 
 from runbook.errors import Problem
 from runbook.site import app_fields, apps
+from runbook.site.declared import DECLARED_IN, DaemonRole
+from runbook.site.declared_rules import refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
 from runbook.site.files import UPLOADS, undeclared
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import MYSQL_DOES_NOT_START, AppDefinition, HostParameters, SiteParameters
 from runbook.site.values import shortened
-from runbook.site.yaml_source import Location, ParameterFile
+from runbook.site.yaml_source import Location, ParameterFile, as_location
 from runbook.wording import plural
 
 Violation = tuple[Location | str, str, str]
@@ -119,7 +123,8 @@ def containers_have_docker(site: SiteParameters, file: ParameterFile) -> Iterato
 
 @rule()
 def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    settings: dict[str, Role] = {"myid": "zookeeper", "observer": "zookeeper", "slave": "mesos_slave"}
+    settings: dict[str, Role] = {"myid": "zookeeper", "observer": "zookeeper"}
+    settings |= {of_host.partition(".")[0]: role for role, (_, of_host) in DECLARED_IN.items()}
     for location, host in _hosts(site, file):
         for field, role in settings.items():
             if (*location, field) in file.lines and role not in host.roles:
@@ -190,6 +195,57 @@ def unit_has_no_blanks(site: SiteParameters, file: ParameterFile) -> Iterator[Vi
         if site.zookeeper.start_at_boot and " " in getattr(site.zookeeper, name):
             message = "the unit of zookeeper.start_at_boot cannot have a path with a blank"
             yield f"zookeeper.{name}", message, "name a link to the directory, or start ZooKeeper by your own unit"
+
+
+# flags and settings
+
+
+def _declarations(
+    site: SiteParameters, file: ParameterFile
+) -> Iterator[tuple[DaemonRole, Location, dict[str, Any], dict[str, Any]]]:
+    """Yield each `flags` and `settings` of the file: daemon, location, values, and the values that it adds to."""
+    for role, (of_site, of_host) in DECLARED_IN.items():
+        yield role, as_location(of_site), site.value(of_site), {}
+        for location, host in _hosts(site, file, role):
+            yield role, (*location, *as_location(of_host)), operator.attrgetter(of_host)(host), site.value(of_site)
+
+
+@rule()
+def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    for role, location, settings, inherited in _declarations(site, file):
+        for name, value in settings.items():
+            place = (*location, name)
+            if file.is_refused(place):
+                continue
+            written = file.written.get(place, value)
+            if refusal := why_refused(role, name, value) or _conflict(site, role, name, value):
+                yield place, *refusal
+            elif isinstance(value, str) and written.lower() != value.lower():
+                yield place, f"YAML reads {written} as the number {value}", "put the value in quotes"
+        for first, second in refused_pairs(role, inherited | settings):
+            if named := [name for name in (second, first) if name in settings]:
+                message = f"{ROLES[role].title} does not start with these values of {first} and {second}"
+                yield (*location, named[0]), message, "remove or change one of them"
+
+
+def _conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> tuple[str, str] | None:
+    """Return message and hint if a declared setting contradicts another parameter."""
+    if role == "docker":
+        if name != "insecure-registries":
+            return None
+        if value is None or (site.registry.security == "tls" and site.registry_address in value):
+            return "chapter 7 decides whether the site's registry is in this list", "list only other registries"
+        return None
+    section, _, field = DECLARED_IN[role][0].rpartition(".")
+    allowed = f"allowed_{field}"
+    by_default = type(site.value(section)).model_fields[allowed].default
+    if name in site.value(f"{section}.{allowed}") and name not in by_default:
+        return f"{section}.{allowed} leaves this setting to others", "remove it from one of the two"
+    if role == "marathon" and name in ("https_port", "disable_http"):
+        described = str(site.value(f"marathon.{name}") or "false").lower()
+        if (value or "false") != described:
+            return "the runbook could no longer reach Marathon", f"give marathon.{name} the same value"
+    return None
 
 
 # ports

@@ -64,7 +64,7 @@ class JsonMembers(EditedFile):
             )
         text = before.removeprefix(mark)
         current = self._parsed(text)
-        desired = _merged(current, self.members)
+        desired = merge_patch(current, self.members)
         for name in (*self.included, *self.excluded):
             elements = current.get(name) or []
             if not isinstance(elements, list):
@@ -103,12 +103,12 @@ def _unique(pairs: Sequence[tuple[str, JsonValue]]) -> dict[str, JsonValue]:
     return dict(pairs)
 
 
-def _merged(current: JsonValue, patch: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
+def merge_patch(current: JsonValue, patch: Mapping[str, JsonValue]) -> dict[str, JsonValue]:
     """Return an object after a merge patch (RFC 7396, section 2)."""
     merged = dict(current) if isinstance(current, dict) else {}
     for name, value in patch.items():
         if value is None:
             merged.pop(name, None)
         else:
-            merged[name] = _merged(merged.get(name), value) if isinstance(value, Mapping) else value
+            merged[name] = merge_patch(merged.get(name), value) if isinstance(value, Mapping) else value
     return merged

@@ -15,6 +15,7 @@ from runbook.facts.processes import Process
 from runbook.facts.system import Clock
 from runbook.outcomes import Outcome, is_omitted, of_event
 from runbook.records import attempts, closing, record
+from runbook.records.difference import with_defaults
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
 from runbook.rollout.loaded import routes_changed
@@ -86,7 +87,7 @@ class Resumption:
     def entry(self, site: Site) -> dict[str, Any]:
         """Return the journal fields that describe the new attempt."""
         parameters = site.masked()
-        changed = parameters != self.history.opened["parameters"]
+        changed = with_defaults(parameters) != with_defaults(self.history.opened["parameters"])
         entry = {"attempt": self.attempt, "accepted": list(self.accepted), "afresh": bool(self.notes)}
         entry["overtaken"] = list(self.overtaken)
         return {**entry, **site.recorded_routes(), **({"parameters": parameters} if changed else {})}

@@ -76,11 +76,13 @@ class DockerHosts(ChapterWithApps):
 
     @section("5.2", "Enabled and running")
     def start(self) -> ApplyResult:
-        """5.2: enable and start Docker's service. Raises ApplyFailed, CheckFailed and GateRefused."""
+        """5.2: write `docker.settings`, and enable and start Docker's service.
+
+        Raises ApplyFailed, CheckFailed and GateRefused."""
 
         def service(host: HostParameters) -> tuple[Step, ...]:
             package = (steps.install(self.site, host),) if self.mode is Mode.PLAN else ()  # it may be missing yet
-            return *package, *steps.drift(self.site), steps.service(self.site)
+            return *package, *steps.configured_service(self.site, host)
 
         return steps.apply_with_restarts(self.members, service, "service docker start")
 

@@ -19,20 +19,19 @@ from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, LONG_OPTIONS, UNIT, 
 from runbook.facts.files import PathStatus
 from runbook.facts.packages import ChangedFiles
 from runbook.remote.engine.step import Change
+from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.flags import ACTIVATE, DROP
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.settings import DaemonSettings
+from runbook.services.docker.settings import DaemonSettings, key_of
 from runbook.services.versions.routes import Hop
 from runbook.services.versions.table import VersionRange
 
 QUERY = LaunchQuery(UNIT, DAEMON_NAMES, DAEMON_WORD, f".*/s?bin/{DAEMON_NAMES}")
 
 _OWN_SOCKET = "/etc/systemd/system/docker.socket"
-_VITAL = re.compile("--(data-root|storage-driver|storage-opt|userns-remap|bridge|bip|fixed-cidr|config-file)")
-"""The options that decide where images and containers lie, and which addresses containers get."""
 _VARIABLES = r"(?i:(https?|no)_proxy)|DOCKER_(TMPDIR|DRIVER|RAMDISK|CERT_PATH)"
 _WITHOUT_SOCKET = VersionRange((1, 12), (18, 9, 0))
 _REMOVED = (("daemon", (17, 6), "dockerd"), ("-g", (23,), "--data-root"), ("--graph", (23,), "--data-root"))
@@ -45,16 +44,18 @@ class DockerRestart:
 
     host: HostFacts
     launch: Launch
+    declared: Mapping[str, Any] | None = None
+    """The settings that are written to daemon.json before that start."""
 
     @classmethod
-    def of(cls, host: HostFacts) -> DockerRestart:
+    def of(cls, host: HostFacts, declared: Mapping[str, Any] | None = None) -> DockerRestart:
         """Read a host. If that fails, `launch` has a problem. The methods raise FactUnknown for further facts."""
-        return cls(host, QUERY.read(host))
+        return cls(host, QUERY.read(host), declared)
 
     @cached_property
     def settings(self) -> DaemonSettings:
         """daemon.json, compared with the running daemon."""
-        return DaemonSettings.of(self.host)
+        return DaemonSettings.of(self.host, self.declared)
 
     @property
     def is_read(self) -> bool:
@@ -121,7 +122,7 @@ class DockerRestart:
             return [f"start beside process {process.pid}, which docker.service did not start"]
         dropped = self._dropped(given_up)
         lost = [*self.launch.lost(_VARIABLES, options=False), *([_text(dropped)] if dropped else [])]
-        vital = [option for option in self._gained() if _VITAL.fullmatch(option[0])]
+        vital = [option for option in self._gained() if _is_vital(option)]
         obstacles = [f"lose {', '.join(lost)}"] if lost else []
         if vital:
             obstacles.append(f"switch to {_text(vital)}")
@@ -129,6 +130,22 @@ class DockerRestart:
         if names := sorted(name for name in twice if name != "--insecure-registry"):  # chapter 7 repairs that one
             obstacles.append(f"fail, because both its command and {SETTINGS} set {', '.join(names)}")
         return obstacles
+
+    def require_file_decides(self, keys: Sequence[str]) -> None:
+        """Raise StepFailed if the next start would not read these keys of daemon.json, or would fail at one."""
+        self.launch.require_known()
+        start, process = self.launch.next_start, self.launch.process
+        if start is None:
+            return
+        options = dict(self._upcoming)
+        if process is not None and (not start.complete or UNKNOWN in "".join(start.arguments)):
+            options |= _options(process.arguments)
+        if other := options.get("--config-file"):
+            message = f"{start.place} starts Docker with --config-file={other}, and the runbook writes {SETTINGS}"
+            raise StepFailed(message, "remove that option, or the `settings` of this host")
+        if twice := [name for name in options if key_of(name) in keys or (name == "--data-root" and "graph" in keys)]:
+            message = f"{start.place} gives Docker {twice[0]}, and Docker does not start if {SETTINGS} sets that too"
+            raise StepFailed(message, "remove the option there, or the key from `settings`")
 
     def rewriting(self, drop_in: str, change: Change, given_up: Callable[[str], bool]) -> Change:
         """Like `guarded`, if `drop_in` is first made to repeat the unit's command, which may have been edited since."""
@@ -138,7 +155,7 @@ class DockerRestart:
         bare = DockerRestart(self.host, replace(QUERY, without=drop_in).read(self.host))
         bare.launch.require_known()
         dropped = bare._dropped(given_up)
-        if vital := [option for option in (*dropped, *bare._gained()) if _VITAL.fullmatch(option[0])]:
+        if vital := [option for option in (*dropped, *bare._gained()) if _is_vital(option)]:
             raise StepFailed(
                 f"Docker is not restarted: its process and its unit differ in {_text(vital)}",
                 f"correct the unit; or drain the host, remove {drop_in}, and restart Docker by hand",
@@ -235,6 +252,10 @@ class DockerRestart:
 
 def _options(arguments: Sequence[str]) -> list[DaemonOption]:
     return daemon_options(arguments, ("-", UNKNOWN))
+
+
+def _is_vital(option: DaemonOption) -> bool:
+    return cost_of("docker", key_of(option[0])) in (Cost.TASKS, Cost.IDENTITY)
 
 
 def _is_packaged(option: DaemonOption) -> bool:

@@ -1,7 +1,7 @@
 """Settings in daemon.json that the running Docker does not use: its next start activates them.
 
-The runbook writes only `insecure-registries` there. Another setting is an administrator's, and never a reason to
-restart Docker: with another storage driver or root directory, Docker no longer finds its images and containers.
+The runbook writes `docker.settings` and `insecure-registries` there. Another setting is an administrator's, and never a
+reason to restart Docker.
 
 Sources: dockerd's reference, 'Daemon configuration file'; the output of `docker info` of 1.11 and 20.10.
 """
@@ -9,6 +9,7 @@ Sources: dockerd's reference, 'Daemon configuration file'; the output of `docker
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
@@ -23,8 +24,12 @@ from runbook.facts.lines import facts
 from runbook.facts.units import Unit
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change, host_of
+from runbook.services.common.daemon.costs import Cost, cost_of, with_costs
 from runbook.services.common.daemon.flags import ACTIVATE
+from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.docker.client import SETTINGS
+from runbook.site.declared_rules import why_refused
+from runbook.steps.json_file import merge_patch
 from runbook.steps.units import ReportOnlyStep
 
 _REPORTED = {
@@ -37,7 +42,29 @@ _REPORTED = {
 }
 """The settings that `docker info` reports, with its names for them."""
 _ACCOUNTED = frozenset({*_REPORTED, "graph", "insecure-registries"})
+_REPORTED_AS = {"graph": "data-root", "exec-opts": "native.cgroupdriver"}
 _DEFAULT_ROOT = "/var/lib/docker"
+_REPEATED = re.compile(
+    r".*-opt|authorization-plugin|default-address-pool|default-ulimit|feature|host|label|node-generic-resource"
+    r"|registry-mirror"
+)
+"""The options that may be repeated, and whose key is their plural."""
+_OTHER_KEYS = {"add-runtime": "runtimes", "insecure-registry": "insecure-registries"}
+
+
+def key_of(option: str) -> str:
+    """Return the key of daemon.json for a long option."""
+    name = option.removeprefix("--")
+    return f"{name}s" if _REPEATED.fullmatch(name) else _OTHER_KEYS.get(name, name)
+
+
+def declarable(content: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings of a daemon.json that `settings` may have, without the list that chapter 7 maintains."""
+    return {
+        key: value
+        for key, value in content.items()
+        if key != "insecure-registries" and value is not None and not why_refused("docker", key, value)
+    }
 
 
 @dataclass(frozen=True)
@@ -47,7 +74,7 @@ class DaemonSettings:
     waiting: the value in use and the value after a restart, for each setting in which they differ.
     unreported: the names of the other settings in the file. Their values may be secret.
     invalid: why Docker cannot read the file.
-    content: all settings of the file.
+    content: all settings of the file, once the `declared` ones are written.
     reported: the values of `docker info`, by label. silence: why the running daemon did not report them.
     """
 
@@ -57,17 +84,18 @@ class DaemonSettings:
     content: dict[str, Any] = field(default_factory=dict, repr=False, compare=False)
     reported: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     silence: str = ""
+    declared: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     @classmethod
-    def of(cls, host: HostFacts) -> DaemonSettings:
+    def of(cls, host: HostFacts, declared: Mapping[str, Any] | None = None) -> DaemonSettings:
         """Read a host. Raises FactUnknown, unless only Docker does not answer."""
         daemon = docker_daemon(host)
         flags = dict(daemon_options(daemon.arguments if daemon else ()))
-        settings = cls({}) if "--config-file" in flags else cls._of_file(text_of(host, SETTINGS) or "")
+        settings = cls({}) if "--config-file" in flags else cls._of_file(text_of(host, SETTINGS) or "", declared or {})
         if daemon is None:
             return settings
         content = settings.content
-        real_root = RealPath(str(content.get("data-root") or content.get("graph") or _DEFAULT_ROOT))
+        real_root = RealPath(settings.root)
         host.load([DockerInfo(), real_root])
         try:
             reported = host.need(DockerInfo()).values
@@ -89,14 +117,35 @@ class DaemonSettings:
         return replace(settings, waiting=waiting, reported=reported)
 
     @classmethod
-    def _of_file(cls, text: str) -> DaemonSettings:
+    def _of_file(cls, text: str, declared: Mapping[str, Any]) -> DaemonSettings:
         try:
             content = json.loads(text.removeprefix("\ufeff").strip() or "{}")
         except json.JSONDecodeError as error:
             return cls({}, invalid=f"{SETTINGS} line {error.lineno} is not valid JSON: {error.msg}")
         if not isinstance(content, dict):
             return cls({}, invalid=f"{SETTINGS} does not contain a JSON object")
-        return cls({}, tuple(sorted(content.keys() - _ACCOUNTED)), content=content)
+        unreported = tuple(sorted(content.keys() - _ACCOUNTED - declared.keys()))
+        return cls({}, unreported, content=merge_patch(content, declared), declared=declared)
+
+    @property
+    def root(self) -> str:
+        """The directory of images and containers, unless an option names another."""
+        return str(self.content.get("data-root") or self.content.get("graph") or _DEFAULT_ROOT)
+
+    def reports(self, key: str) -> bool:
+        """Return whether the value of a key in the file was compared with the value in use."""
+        return key in self.content and _REPORTED.get("data-root" if key == "graph" else key) in self.reported
+
+    @property
+    def due(self) -> dict[str, tuple[str, str]]:
+        """The part of `waiting` that the parameters declare."""
+        names = {_REPORTED_AS.get(key, key) for key in self.declared}
+        return {name: values for name, values in self.waiting.items() if name in names}
+
+    @property
+    def foreign(self) -> dict[str, tuple[str, str]]:
+        """The rest of `waiting`."""
+        return {name: values for name, values in self.waiting.items() if name not in self.due}
 
     def require_answer(self) -> None:
         """Raise FactUnknown if Docker runs but did not report its settings."""
@@ -104,7 +153,7 @@ class DaemonSettings:
             raise FactUnknown(DockerInfo.program, self.silence)
 
     def __str__(self) -> str:
-        return ", ".join(f"{name} {after} (in use: {now})" for name, (now, after) in self.waiting.items())
+        return ", ".join(f"{name} {after} (in use: {now})" for name, (now, after) in self.foreign.items())
 
     def activated_by(self, change: Change) -> Change:
         """Return a change of Docker's service with the settings that it activates, behind a gate if there are any.
@@ -120,15 +169,16 @@ class DaemonSettings:
         if self.unreported:
             note = f" {SETTINGS} also sets {', '.join(self.unreported)}: Docker does not report their current values\n"
             change = replace(change, diff=change.diff + note)
-        if not self.waiting:
+        changes = [
+            SettingChange(name, Setting(now, "docker info"), Setting(after, SETTINGS))
+            for name, (now, after) in self.waiting.items()
+            if name in self.due or cost_of("docker", name) is Cost.IDENTITY
+        ]
+        change = with_costs(change, "docker", changes)
+        if not self.foreign:
             return change
         consequence = f"the restart activates {self} of {SETTINGS}, which the runbook did not write"
-        if self.waiting.keys() & {"storage-driver", "data-root"}:
-            raise StepFailed(
-                f"{consequence}; Docker then no longer finds its images and containers",
-                "undo that setting; or drain the host, and restart Docker by hand",
-            )
-        return replace(change, diff=change.diff + before_after(self.waiting)).with_gate(ACTIVATE, consequence)
+        return replace(change, diff=change.diff + before_after(self.foreign)).with_gate(ACTIVATE, consequence)
 
 
 def _configured(content: dict[str, Any], root: str) -> dict[str, str]:
@@ -143,6 +193,8 @@ def _configured(content: dict[str, Any], root: str) -> dict[str, str]:
 class SettingsInUse(ReportOnlyStep):
     """Reports the settings of daemon.json that the running Docker does not use, and a file that it cannot read."""
 
+    declared: Mapping[str, Any] = field(default_factory=dict, repr=False)
+
     @property
     def label(self) -> str:
         return f"settings of {SETTINGS} in use"
@@ -152,11 +204,11 @@ class SettingsInUse(ReportOnlyStep):
         return (Unit(UNIT), FileText(SETTINGS))
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        settings = DaemonSettings.of(host_of(state))
+        settings = DaemonSettings.of(host_of(state), self.declared)
         if settings.invalid:
             return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)
         settings.require_answer()
-        if not settings.waiting:
+        if not settings.foreign:
             return None
         summary = f"the next start of Docker activates {settings}: the runbook leaves it as is"
-        return Change(summary, before_after(settings.waiting), kept=True)
+        return Change(summary, before_after(settings.foreign), kept=True)

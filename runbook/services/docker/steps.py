@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
@@ -30,6 +31,7 @@ from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
+from runbook.services.docker.declared import WRITTEN, DeclaredDockerSettings
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
@@ -143,12 +145,14 @@ class DockerService(PackagedDaemon):
     """Docker's service. A restart or stop that ends containers is behind the gate `restart-docker`.
 
     The service is restarted if its package or a file in `restart_if_newer` (by default the packaged unit) is newer than
-    the running process. Chapter 7 handles /etc/docker/daemon.json, which a running Docker can reload.
+    the running process. Chapter 7 handles the insecure registries, which a running Docker can reload.
     """
 
     name: str = UNIT
     restart_if_newer: tuple[str, ...] = (f"/usr/lib/systemd/system/{UNIT}.service",)
     own_drop_ins: tuple[str, ...] = field(default=(REGISTRY_DROP_IN,), kw_only=True)
+    declared: Mapping[str, Any] = field(default_factory=dict, kw_only=True, repr=False)
+    """The settings that an earlier step writes to daemon.json."""
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
     @property
@@ -156,19 +160,20 @@ class DockerService(PackagedDaemon):
         return (*super().needed_facts, *restart.QUERY.needed_facts, FileText(SETTINGS))
 
     def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
-        """Compare the options of the process with those of its unit.
+        """Compare the options of the process with those of its unit, and `docker info` with the declared settings.
 
         Options added only by a foreign drop-in do not cause a restart: `PackagedUnit` reports the drop-in. Nor
         do options that a restart would lose: `plan` reports them.
         """
-        docker = DockerRestart.of(host)
+        docker = DockerRestart.of(host, self.declared)
+        due = docker.settings.due if self.declared else {}
         if (options := docker.other_options()) is None or self.foreign_drop_ins(host) or docker.obstacles():
-            return {}
-        return {"process, options": (options[0], f"{options[1]} (its unit)")}
+            return due
+        return due | {"process, options": (options[0], f"{options[1]} (its unit)")}
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        change, docker = super().plan(state, pending), DockerRestart.of(host)
+        change, docker = super().plan(state, pending), DockerRestart.of(host, self.declared)
         if self.running:
             docker.launch.require_known()
         if change is None:
@@ -177,7 +182,8 @@ class DockerService(PackagedDaemon):
             summary = f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is"
             return Change(summary, kept=True)
         if {"restart", "stop"} & set(change.actions):
-            is_rewritten = any(_is_setting(path) for path in pending)
+            foreseen = {SETTINGS} if WRITTEN in pending else set()
+            is_rewritten = any(_is_setting(path) for path in pending - foreseen)
             ended = Workload.of(host).ended(docker.next_restores and not is_rewritten)
             if ended.at_stake:
                 change = change.with_gate(RESTART, f"the restart ends {ended}")
@@ -209,6 +215,15 @@ def service(site: Site) -> DockerService:
     return DockerService(package=site.docker.package, allowed_drop_ins=site.docker.allowed_drop_ins)
 
 
+def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:
+    """Return the steps that report drift, write the `settings` of a host, and run Docker with them."""
+    declared, daemon = site.declared(host, "docker"), service(site)
+    if not declared:
+        return *drift(site), daemon
+    daemon = replace(daemon, restart_if_newer=(*daemon.restart_if_newer, WRITTEN), declared=declared)
+    return *drift(site, declared), DeclaredDockerSettings.of(declared), daemon
+
+
 DOCUMENTS_COMMAND = r"/usr/bin/(docker daemon|dockerd)( -H fd://)?( --insecure-registry[= ][\w.:\[\]-]+)*"
 """The command of a unit that was edited as in the document (7.2). It is not drift here: chapter 7 checks the
 registries in it, and chapter 0 lists the edited file among the leftovers of a manual installation."""
@@ -219,7 +234,7 @@ def packaged_unit(site: Site) -> PackagedUnit:
     return PackagedUnit(UNIT, site.docker.package, own=(REGISTRY_DROP_IN,), allowed=site.docker.allowed_drop_ins)
 
 
-def drift(site: Site) -> tuple[Step, ...]:
+def drift(site: Site, declared: Mapping[str, Any] | None = None) -> tuple[Step, ...]:
     """Return the steps that report changes to Docker's units and settings, and insecure permissions."""
     package, allowed = site.docker.package, site.docker.allowed_drop_ins
     return (
@@ -227,7 +242,7 @@ def drift(site: Site) -> tuple[Step, ...]:
         PackagedUnit(f"{UNIT}.socket", package, allowed=allowed, verify=False),
         SafePaths(UNIT, PATHS),
         ClosedToOthers("Docker's socket and data", ("/var/run/docker.sock", "/var/lib/docker")),
-        settings.SettingsInUse(),
+        settings.SettingsInUse(declared or {}),
     )
 
 

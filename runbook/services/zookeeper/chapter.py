@@ -100,8 +100,9 @@ class ZooKeeper(Chapter):
         return findings
 
     def _foreign(self) -> list[Finding]:
-        allowed, findings = self.site.zookeeper.allowed_settings, []
+        findings, hosts = [], {host.name: host for host in self.site.hosts}
         for host, member in self._running_members().items():
+            allowed = (*self.site.zookeeper.allowed_settings, *self.site.declared(hosts[host], "zookeeper"))
             if member.problem:
                 findings.append(_unread(host, member.problem))
             for key, value in foreign_settings(member.config, allowed, server_lines(self.site)).items():
@@ -164,11 +165,18 @@ class ZooKeeper(Chapter):
         return result
 
     def _is_back(self, host: HostParameters) -> CheckOutcome:
-        ensemble = ensemble_of(self.site, self._running_members())
+        running = self._running_members()
+        ensemble = ensemble_of(self.site, running)
         if ensemble[host.name].has_process is False and not ensemble[host.name].runs:
             text = f"ZooKeeper on {host.name} exited after it was started"
             return CheckOutcome(False, text, hint="run the diagnosis (section 1.3)", final=True)
-        return ensemble.is_back(host.name)
+        outcome, declared = ensemble.is_back(host.name), self.site.declared(host, "zookeeper")
+        shown = running[host.name].settings(self.site, host) if declared and host.name in running else None
+        for key, (value, desired) in shown.differences.items() if shown and outcome.holds else ():
+            if key in declared:
+                text = f"ZooKeeper on {host.name} reports {key}={value}, expected {desired}"
+                return CheckOutcome(False, text, hint="correct the value in `settings`", final=True)
+        return outcome
 
     @section("1.2 state", "State of the members")
     def state(self) -> Table:

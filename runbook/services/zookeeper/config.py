@@ -27,13 +27,16 @@ BOM = b"\xef\xbb\xbf".decode("latin-1")
 OWN = ("tickTime", "initLimit", "syncLimit", "dataDir", "clientPort")
 """The settings of zoo.cfg that the parameters define, besides the members."""
 
+DIRECTORIES = ("dataDir", "dataLogDir")
+"""The settings that name the directories with a member's data."""
+
 PROCESS = "QuorumPeerMain"
 """Part of the command line of every ZooKeeper server."""
 
 _BLANKS = "".join(map(chr, range(33)))
 """The characters that Java's String.trim() removes."""
 
-_DEFAULTS: Mapping[str, str] = {
+DEFAULTS: Mapping[str, str] = {
     "maxClientCnxns": "60",
     "electionAlg": "3",
     "quorumListenOnAllIPs": "false",
@@ -90,7 +93,7 @@ def server_lines(site: Site) -> dict[str, str]:
 
 
 @dataclass(frozen=True)
-class Setting:
+class PropertyLine:
     """A setting in a properties file, and the range of its lines: index `first` is included, `end` is not."""
 
     key: str
@@ -104,7 +107,7 @@ def natural_lines(text: str) -> list[str]:
     return re.findall(r"[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+", text)
 
 
-def parse_settings(text: str) -> Iterator[Setting]:
+def parse_settings(text: str) -> Iterator[PropertyLine]:
     """Yield the settings of a properties file (in Latin-1), with keys and values trimmed as ZooKeeper does."""
     lines = natural_lines(text)
     index = 0
@@ -120,7 +123,7 @@ def parse_settings(text: str) -> Iterator[Setting]:
                 index += 1
         match = re.match(r"((?:\\.|[^\\=: \t\f])*)[ \t\f]*[=:]?[ \t\f]*(.*)", line, re.DOTALL)
         assert match is not None  # the pattern matches any text
-        yield Setting(_unescaped(match[1]).strip(_BLANKS), _unescaped(match[2]).strip(_BLANKS), first, index)
+        yield PropertyLine(_unescaped(match[1]).strip(_BLANKS), _unescaped(match[2]).strip(_BLANKS), first, index)
 
 
 def _unescaped(text: str) -> str:
@@ -327,7 +330,7 @@ def foreign_settings(config: ZooCfg, allowed: Collection[str], desired: Mapping[
                 return same_path(value, values.get("dataDir", ""))
             case "minSessionTimeout" | "maxSessionTimeout":
                 return value in ("-1", str(_SESSION_TICKS[key] * ticks))
-        return key in OWN or key in desired or _DEFAULTS.get(key, "\0").lower() == value.lower()
+        return key in OWN or key in desired or DEFAULTS.get(key, "\0").lower() == value.lower()
 
     return {key: value for key, value in values.items() if not expected(key, value) and not _matches(key, allowed)}
 
@@ -359,13 +362,15 @@ def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple
     differences = {}
     for key, value in _effective_settings(config).items():
         current = running.get(key, value)
-        if key == "dataDir":
+        if key in DIRECTORIES:
             current = current.removesuffix("/version-2")
             comparable = value.startswith("/") and current.startswith("/")
             if comparable and not same_path(current, value):
                 differences[key] = (current, value)
         elif current != value:
             differences[key] = (current, value)
+    if differences.get("dataLogDir") == differences.get("dataDir"):  # it only follows dataDir
+        differences.pop("dataLogDir", None)
     if len(config.servers) < 2 or "serverId" not in running:
         return differences
     if running["serverId"] != str(myid):
@@ -382,8 +387,11 @@ def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple
 def _effective_settings(config: ZooCfg) -> dict[str, str]:
     """Return the settings that `conf` reports, with the values that ZooKeeper derives from zoo.cfg."""
     values = config.values
-    settings = {key: values[key] for key in (*OWN, "maxClientCnxns", *_SESSION_TICKS) if key in values}
-    settings.setdefault("maxClientCnxns", _DEFAULTS["maxClientCnxns"])
+    reported = (*OWN, "dataLogDir", "maxClientCnxns", "clientPortListenBacklog", *_SESSION_TICKS)
+    settings = {key: values[key] for key in reported if key in values}
+    if "dataDir" in settings:
+        settings.setdefault("dataLogDir", settings["dataDir"])
+    settings.setdefault("maxClientCnxns", DEFAULTS["maxClientCnxns"])
     tick = values.get("tickTime", "3000")
     if tick.isdecimal():
         settings.setdefault("tickTime", tick)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -14,11 +14,14 @@ from runbook.facts.processes import ProcessDetails
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.common.daemon.steps import activating
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
+from runbook.services.zookeeper.config import DIRECTORIES
 from runbook.services.zookeeper.files import MemberFiles, note_files
-from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java
+from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, is_directory
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
 from runbook.services.zookeeper.restart import MemberRestart
 from runbook.services.zookeeper.running import RunningSettings
@@ -150,6 +153,7 @@ class ManagedMember(MemberService):
         changed = files.changes(self.site.zookeeper.allowed_settings)
         if "stop" not in change.actions:
             return replace(change, diff=change.diff + "".join(f"+foreign {file}\n" for file in changed))
+        change = with_costs(change, "zookeeper", self._moved_data(files.member))
         waiting = [str(file) for file in changed if file.waits]
         comparison = self._compared(files, pending)
         waiting += [f"{setting} gets another value" for setting in comparison.changed]
@@ -157,6 +161,22 @@ class ManagedMember(MemberService):
             note = f" kept from the process: {', '.join(comparison.inherited)}\n"
             change = replace(change, diff=change.diff + note, content=comparison.exports.encode())
         return activating(change, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
+
+    def _moved_data(self, member: HostMember) -> Iterator[SettingChange]:
+        """Yield the directories that others have changed in zoo.cfg since the process started.
+
+        `Settings` has judged what the parameters change. A process that does not report its directories has at least
+        created version-2 in them.
+        """
+        reported = self.running_settings.differences if self.running_settings else {}
+        for key in DIRECTORIES:
+            if key in reported:
+                before, after = member.files.resolved(*reported[key])
+                if not after or before != after:
+                    yield SettingChange(key, *(Setting(path, self.zoo_cfg) for path in reported[key]))
+        logs = member.files.path_of("dataLogDir")
+        if logs and not is_directory(member.host, f"{logs}/version-2"):
+            yield SettingChange("dataLogDir", Setting("another directory", "its process"), Setting(logs, self.zoo_cfg))
 
     def _compared(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
         """Compare the process with its next start. Raises StepFailed if that would lose a setting."""

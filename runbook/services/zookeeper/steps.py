@@ -22,8 +22,8 @@ from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import (
     BOM,
     PROCESS,
+    PropertyLine,
     ServerLine,
-    Setting,
     ZooCfg,
     member_differences,
     natural_lines,
@@ -43,6 +43,7 @@ from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.services.zookeeper.running import RunningMember as RunningMember
 from runbook.services.zookeeper.running import RunningSettings as RunningSettings
 from runbook.services.zookeeper.running import refuse_split as refuse_split
+from runbook.services.zookeeper.settings import DeclaredKeys
 from runbook.site import HostParameters, Site
 from runbook.steps import EditedFile, File
 from runbook.steps.units import SafePaths
@@ -110,6 +111,8 @@ class Settings(EditedFile):
     """A line `server.N` that is removed even if it is an observer."""
     admin_server: AdminServer | None = None
     machine: MachineReport | None = field(default=None, kw_only=True, repr=False, compare=False)
+    declared: DeclaredKeys | None = field(default=None, kw_only=True)
+    """The `settings` of the parameters. Those that have a value are among `values`."""
 
     @property
     def label(self) -> str:
@@ -129,12 +132,14 @@ class Settings(EditedFile):
             machine=files.joined(dict(self.members).values()).machine,
         )
         if self.admin_server:
-            step = replace(step, values=(*self.values, *self.admin_server.settings(config, host).items()))
+            upcoming = self.declared.applied_to(config) if self.declared else config
+            step = replace(step, values=(*self.values, *self.admin_server.settings(upcoming, host).items()))
         if config.dynamic_file is not None:
             step = step._without_members(config, files.dynamic)
         elif config.groups:
             self._check_groups(config)
-        return super(Settings, step).plan(state, pending)
+        edit = super(Settings, step).plan(state, pending)
+        return self.declared.judged(edit, config, host) if self.declared else edit
 
     def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:
         """Return a set with the current value of dataDir if it can stay, or an empty set if it must be rewritten.
@@ -234,8 +239,10 @@ class Settings(EditedFile):
             after += "\n"
         return (after + appended).encode("latin-1")
 
-    def _is_unwanted(self, setting: Setting) -> bool:
-        """Return whether to remove a setting: a voter that is not a member, or `peerType=observer` on a voter."""
+    def _is_unwanted(self, setting: PropertyLine) -> bool:
+        """Return whether to remove a setting: one declared as null, a stray voter, or `peerType` of an observer."""
+        if self.declared and setting.key in self.declared.values:
+            return setting.key not in dict(self.values)
         if setting.key == "peerType":
             return self.observer is False and setting.value.lower() == "observer"
         if self.keep_servers or setting.key in dict(self.members) or not re.fullmatch(r"server\.\d+", setting.key):
@@ -243,7 +250,7 @@ class Settings(EditedFile):
         server = ServerLine.parse(setting.value)
         return server is None or not server.observer or setting.key == self.former
 
-    def _is_right(self, setting: Setting, value: str, line: str) -> bool:
+    def _is_right(self, setting: PropertyLine, value: str, line: str) -> bool:
         """Return whether a setting has the desired value, for ZooKeeper and for zkServer.sh."""
         if setting.key in ("dataDir", "clientPort"):
             read_by_script = re.sub(".*=", "", line.removesuffix("\n"))
@@ -286,7 +293,7 @@ class MemberPaths(SafePaths):
 def settings(site: Site, host: HostParameters | None = None, former: HostParameters | None = None) -> tuple[Step, ...]:
     """Return the steps for zoo.cfg (2.2.2) and for the permissions of the files that ZooKeeper reads.
 
-    All members have the same lines, except `peerType`, which needs `host`. `former` is a member that has left.
+    `peerType` and the `settings` of one member need `host`. `former` is a member that has left.
     """
     zookeeper = site.zookeeper
     values = {
@@ -296,10 +303,11 @@ def settings(site: Site, host: HostParameters | None = None, former: HostParamet
         "dataDir": zookeeper.data_dir,
         "clientPort": zookeeper.client_port,
     }
+    declared = site.declared(host, "zookeeper") if host else zookeeper.settings
     return (
         Settings(
             zoo_cfg_path(site),
-            tuple((key, str(value)) for key, value in values.items()),
+            tuple((key, str(value)) for key, value in (values | declared).items() if value is not None),
             tuple(server_lines(site).items()),
             zookeeper.data_dir,
             zookeeper.client_port,
@@ -308,6 +316,7 @@ def settings(site: Site, host: HostParameters | None = None, former: HostParamet
             own=f"server.{host.myid}" if host else "",
             former=f"server.{former.myid}" if former else "",
             admin_server=AdminServer.of(site, host) if host else None,
+            declared=DeclaredKeys(site, declared) if declared else None,
         ),
         # the user `zookeeper` is that of Hadoop's distribution
         MemberPaths(

@@ -19,7 +19,7 @@ from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFi
 from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer, RunningContainers
 from runbook.facts.contents import FilesContaining, FileStart
 from runbook.facts.disks import Disk, DiskUsage, QuickUsage, XfsHasFileTypes
-from runbook.facts.docker import DockerInfo
+from runbook.facts.docker import DaemonHelp, DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import (
     DirectoryEntries,
@@ -76,6 +76,7 @@ PROGRAMS = {
     CommandLines(): ("grep", "base64"),
     ContainerFile("abc", "/a"): ("docker",),
     ContainerLog("abc"): ("docker", "tail"),
+    DaemonHelp(): ("dockerd",),
     DeniedPaths("nobody", ("/a",), ()): ("runuser",),
     DirectoryLabels("/etc"): ("getenforce",),
     Disk("/etc"): ("df",),

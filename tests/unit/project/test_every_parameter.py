@@ -276,6 +276,15 @@ CASES: dict[str, Case] = {
     "hosts.0.roles": Case(["docker"], loading),
     "hosts.0.observer": Case(True, steps, {"zookeeper.allow_even": True}),
     **of_steps("hosts.0.slave", cpus=3, mem=3000, attributes={"rack": "r1"}),
+    **of_steps("hosts.0.zookeeper", settings={"snapCount": 1000}),
+    **of_steps("hosts.0.docker", settings={"debug": True}),
+    **of_steps("zookeeper", settings={"snapCount": 1000}),
+    **of_steps("docker", settings={"debug": True}),
+    **{
+        f"{section}.flags": Case({"zk_session_timeout": "20secs"})
+        for section in ("mesos.master", "mesos.slave", "hosts.0.master", "hosts.0.slave")
+    },
+    **{f"{section}.flags": Case({"zk_timeout": 20000}) for section in ("marathon", "hosts.0.marathon")},
     **of_steps("zookeeper", home="/opt/zk", conf_dir="/etc/zk", data_dir="/srv/zk", log_dir="/var/log/zk"),
     **of_steps("zookeeper", pid_dir="/run/zk", client_port=2182, quorum_port=2889, election_port=3889),
     **of_steps("zookeeper", tick_time=3000, init_limit=11, sync_limit=6),

@@ -183,7 +183,7 @@ _DOCKER = (
     CostRow(Cost.TASKS, "bridge bip fixed-cidr", "containers lose their addresses, also with live-restore"),
     CostRow(
         Cost.IDENTITY,
-        "data-root graph storage-driver storage-opts userns-remap",
+        "data-root graph storage-driver storage-opts userns-remap config-file",
         "Docker then no longer finds its images and containers",
         "undo that setting; or drain the host, and restart Docker by hand",
     ),

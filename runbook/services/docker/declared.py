@@ -1,0 +1,105 @@
+"""Write `docker.settings` to daemon.json, unless Docker would not start with them.
+
+Sources: dockerd's reference, 'Daemon configuration file'; its `--help` of 20.10.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.docker import SETTINGS, DaemonHelp
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import DirectoryEntries
+from runbook.remote.engine.step import ANYTHING, Change, host_of
+from runbook.remote.ssh.state_directory import state_path
+from runbook.secrets import mask_data
+from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.settings import Setting, SettingChange
+from runbook.services.docker.restart import QUERY, DockerRestart
+from runbook.services.docker.settings import DaemonSettings, key_of
+from runbook.site.errors import did_you_mean
+from runbook.steps.json_file import JsonMembers
+
+WRITTEN = state_path("docker-settings")
+"""A file with the time at which declared settings were last written. An older Docker has not read them.
+
+The time of daemon.json does not show that: chapter 7 edits it without a restart.
+"""
+
+_SHARED = "insecure-registries"
+"""The list to which chapter 7 adds the site's registry."""
+_WITHOUT_OPTION = frozenset({"features", "builder", "proxies"})
+_WITHOUT_KEY = frozenset({"help", "version", "validate", "config-file"})
+
+
+@dataclass(frozen=True)
+class DeclaredDockerSettings(JsonMembers):
+    """The `declared` keys of daemon.json. The file is written only if the restart that follows would be allowed."""
+
+    declared: Mapping[str, Any] = field(default_factory=dict, kw_only=True, repr=False)
+
+    @classmethod
+    def of(cls, declared: Mapping[str, Any]) -> DeclaredDockerSettings:
+        """Return the step for the `settings` of a host."""
+        members = {key: value for key, value in declared.items() if key != _SHARED}
+        included = {key: value for key, value in declared.items() if key == _SHARED}
+        return cls(SETTINGS, members, included, declared=declared)
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({SETTINGS, WRITTEN})
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *QUERY.needed_facts)
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        edit = super().plan(state, pending)
+        if edit is None or edit.content is None or ANYTHING in pending:  # only the installed Docker can be judged
+            return edit
+        host = host_of(state)
+        current, desired = DaemonSettings.of(host), json.loads(edit.content)
+        changed = [key for key in self.declared if current.content.get(key) != desired.get(key)]
+        _require_keys(host, [key for key in changed if key in desired])
+        docker = DockerRestart.of(host, self.declared)
+        docker.require_file_decides([key for key in changed if key in desired])
+        if docker.launch.process is not None:
+            docker.guarded(Change("restart", actions=("restart",)))
+        elif not host.value(DirectoryEntries(current.root)):  # it has never run
+            return edit
+        changes = [
+            SettingChange(key, _setting(current.content.get(key), SETTINGS), _setting(desired.get(key), "settings"))
+            for key in changed
+            if not docker.settings.reports(key)  # the restart judges those by their value in use
+        ]
+        return with_costs(edit, "docker", changes)
+
+    def script(self, change: Change) -> str:
+        note = f"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n" if change.content is not None else ""
+        return note + super().script(change)
+
+
+def _require_keys(host: HostFacts, keys: Sequence[str]) -> None:
+    """Raise StepFailed for a key that the installed Docker lacks."""
+    text = host.value(DaemonHelp())
+    if text is None:
+        raise StepFailed("Docker is not installed, so its settings cannot be checked", "apply section 5.1 first")
+    known = {key_of(option) for option in re.findall(r"(?m)^ {1,8}(?:-\w, )?(--[\w-]+)", text)} - _WITHOUT_KEY
+    if "containerd-namespace" in known:  # 19.03 or later
+        known |= _WITHOUT_OPTION
+    for key in keys:
+        if key not in known:
+            hint = did_you_mean(key, sorted(known)) or "remove it from `settings`"
+            raise StepFailed(f"the installed Docker has no setting {key}, and would not start with it", hint)
+
+
+def _setting(value: object, origin: str) -> Setting | None:
+    if value is None:
+        return None
+    return Setting(value if isinstance(value, str) else json.dumps(mask_data(value)), origin)

@@ -1,0 +1,128 @@
+"""The keys of zoo.cfg that each version reads, and what a change of the declared ones costs.
+
+ZooKeeper turns a key that it does not know into the Java property `zookeeper.KEY`, so a mistyped one has no effect and
+causes no error. The lists have the keys of `QuorumPeerConfig` and the properties that the server reads.
+
+Sources: the server's code at 3.4.6, 3.4.10, 3.4.14, 3.5.5, 3.5.10, 3.6.0, 3.6.4, 3.7.2 and 3.8.4. A key stands under
+the first of these releases, or of its series, that has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.remote.engine.step import Change
+from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.settings import Setting, SettingChange
+from runbook.services.versions.inventory import zookeeper_jar_version
+from runbook.services.versions.table import VersionRange
+from runbook.services.zookeeper.config import DEFAULTS, ZooCfg, foreign_settings, same_path
+from runbook.services.zookeeper.member import HostMember, is_directory
+from runbook.site import Site
+from runbook.site.declared_rules import why_refused
+from runbook.site.errors import did_you_mean
+
+_KEYS = {
+    (): """dataLogDir clientPortAddress maxClientCnxns minSessionTimeout maxSessionTimeout electionAlg syncEnabled
+        quorumListenOnAllIPs autopurge.snapRetainCount autopurge.purgeInterval cnxTimeout forceSync leaderServes
+        globalOutstandingLimit preAllocSize snapCount skipACL serverCnxnFactory observer.syncEnabled authProvider.*
+        superUser allowSaslFailedClients kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal kinit
+        sasl.serverconfig security.auth_to_local jmx.log4j.disable""",
+    (3, 4, 10): "4lw.commands.whitelist fsync.warningthresholdms quorum.auth.* quorum.cnxn.threads.size",
+    (3, 4, 14): "tcpKeepAlive ipReachableTimeout",
+    (3, 5): """standaloneEnabled reconfigEnabled localSessionsEnabled localSessionsUpgradingEnabled secureClientPort
+        secureClientPortAddress sslQuorum portUnification sslQuorumReloadCertFiles ssl.* admin.enableServer
+        admin.serverAddress admin.serverPort admin.commandURL admin.idleTimeout commitProcessor.* nio.*
+        datadir.autocreate extendedTypesEnabled emulate353TTLNodes snapshotSizeFactor leader.maxConcurrentSnapshot*
+        X509AuthenticationProvider.superUser""",
+    (3, 5, 10): """client.portUnification electionPortBindRetry sessionRequireClientSASLAuth snapshot.trust.empty
+        jvm.pause.*""",
+    (3, 6): """observerMasterPort clientPortListenBacklog connectToLearnerMasterLimit metricsProvider.* multiAddress.*
+        admin.portUnification audit.* closeSessionTxn.enabled commitLogCount connection_throttle_* db.autocreate
+        digest.enabled enableEagerACLCheck ensembleAuthName fastleader.* flushDelay largeRequestMaxBytes
+        largeRequestThreshold leader.maxConcurrent*Syncs leader.maxTimeToWaitForEpoch maxBatchSize maxCnxns
+        maxGetChildrenResponseCacheSize maxResponseCacheSize maxWriteQueuePollTime messageTracker.* netty.*
+        observer.election.DelayMs observer.reconnectDelayMs observerMaster.sizeLimit pathStats.* quorumCnxnTimeoutMs
+        request_stale_* request_throttle* snapSizeLimitInKb snapshot.compression.method txnLogSizeLimitInKb
+        watchManagerName watcherClean*""",
+    (3, 6, 4): "admin.forceHttps learner.asyncSending",
+    (3, 7): """DigestAuthenticationProvider.digestAlg DigestAuthenticationProvider.enabled client.certReload
+        clientTcpKeepAlive enforce.auth.* enforceQuota kerberos.canonicalizeHostNames leader.closeSocketAsync
+        learner.closeSocketAsync throttled_op_wait_time""",
+    (3, 8): "oraclePath",
+}
+
+
+def versions_with(key: str) -> VersionRange | None:
+    """Return the versions that read a key; None if none does."""
+    for first, names in _KEYS.items():
+        if any(fnmatchcase(key, name) for name in names.split()):
+            return VersionRange(first)
+    return None
+
+
+def declarable(config: ZooCfg) -> dict[str, str]:
+    """Return the settings of a zoo.cfg that differ from their defaults, as far as `settings` may have them."""
+    return {
+        key: value
+        for key, value in foreign_settings(config, (), {}).items()
+        if versions_with(key) and not why_refused("zookeeper", key, value)
+    }
+
+
+@dataclass(frozen=True)
+class DeclaredKeys:
+    """The `settings` of one member. None: the key must not be set."""
+
+    site: Site = field(repr=False, compare=False)
+    values: Mapping[str, str | None]
+
+    def applied_to(self, config: ZooCfg) -> ZooCfg:
+        """Return the settings that a zoo.cfg has once these are written."""
+        values = {**config.values, **self.values}
+        return ZooCfg("".join(f"{key}={value}\n" for key, value in values.items() if value is not None))
+
+    def judged(self, edit: Change | None, config: ZooCfg, host: HostFacts) -> Change | None:
+        """Return the edit of a zoo.cfg behind the gates of the restart that will follow.
+
+        They are asked here, because any start activates the file. Raises StepFailed for a key that the member does not
+        read, or with which it would lose its data.
+        """
+        changed = {key: value for key, value in self.values.items() if config.values.get(key) != value}
+        for key in (key for key, value in self.values.items() if value is not None):
+            if versions_with(key) is None:
+                hint = did_you_mean(key, " ".join(_KEYS.values()).split()) or "remove it from `settings`"
+                raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
+        if edit is None or not changed:
+            return edit
+        member = HostMember(self.site, host)
+        has_run = member.process is not None or is_directory(host, f"{member.data_dir}/version-2")
+        self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
+        if not has_run:
+            return edit
+        defaults = {**DEFAULTS, "dataLogDir": member.data_dir}
+        changes = []
+        for key, value in changed.items():
+            before, after = config.values.get(key) or defaults.get(key), value or defaults.get(key)
+            if not (before and after and same_path(before, after)):
+                old = Setting(before, member.files.path) if before else None
+                changes.append(SettingChange(key, old, Setting(after, "settings") if after else None))
+        return with_costs(edit, "zookeeper", changes)
+
+    def _require_version(self, keys: list[str], host: HostFacts, has_run: bool) -> None:
+        zookeeper = self.site.zookeeper
+        for key in keys:
+            versions = versions_with(key)
+            if versions is None or not versions.first:
+                continue
+            version = zookeeper_jar_version(host, zookeeper.home) or zookeeper.version
+            if version and version not in versions:
+                message = f"ZooKeeper {version} has no setting {key}, and would ignore it: it needs {versions}"
+                raise StepFailed(message, "remove it from `settings`")
+            if not version and has_run:
+                message = f"{key} needs ZooKeeper {versions}, and no jar in {zookeeper.home} shows the version"
+                raise StepFailed(message, "set zookeeper.version")

@@ -1,0 +1,113 @@
+"""`docker.settings`: what is written, when Docker restarts, and what is refused before daemon.json changes."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from model_docker import add_container, running_docker, stopped_docker
+from model_host import STARTED, ModelHost
+
+from runbook.errors import StepFailed
+from runbook.facts.docker import SETTINGS, DaemonHelp
+from runbook.remote.engine.step import Change, Step
+from runbook.services.docker.declared import WRITTEN
+from runbook.services.docker.settings import declarable
+from runbook.services.docker.steps import configured_service
+from runbook.site import Site
+
+HELP = (Path(__file__).parents[3] / "payloads/docker-20.10.24/dockerd-help.txt").read_text()
+REPORTS = {"Logging Driver": "json-file", "Storage Driver": "overlay2", "Docker Root Dir": "/var/lib/docker"}
+
+
+def docker(content: dict[str, Any] | None = None, options: str = "") -> ModelHost:
+    host = running_docker(f"/usr/bin/dockerd {options}", reports=REPORTS).install("docker-engine", "20.10.24-1", 1)
+    host.given[DaemonHelp] = HELP
+    return host.write(SETTINGS, json.dumps(content or {}))
+
+
+def steps(declared: dict[str, Any]) -> tuple[Step, ...]:
+    host = {"name": "a", "address": "192.0.2.1", "roles": ["docker"], "docker": {"settings": declared}}
+    site = Site.parse(json.dumps({"name": "test", "hosts": [host]}), Path("test.yml"))
+    return configured_service(site, site.hosts[0])[-3:]
+
+
+def planned(host: ModelHost, declared: dict[str, Any]) -> tuple[Change, Change]:
+    _, write, daemon = steps(declared)
+    edit, restart = host.plan(write), host.plan(daemon, *write.touches)
+    assert edit is not None
+    assert restart is not None
+    return edit, restart
+
+
+def test_a_listed_setting_costs_only_the_restart() -> None:
+    host = add_container(docker({"mtu": 1400, "debug": True, "insecure-registries": ["a:1"]}), "web")
+    edit, restart = planned(host, {"labels": ["rack=1"], "debug": None, "insecure-registries": ["b:1"]})
+    assert json.loads(edit.content or "") == {"mtu": 1400, "insecure-registries": ["a:1", "b:1"], "labels": ["rack=1"]}
+    assert (edit.gates, restart.actions, restart.gates) == ((), ("restart",), ("restart-docker",))
+
+
+@pytest.mark.parametrize(
+    ("declared", "gates", "text"),
+    [
+        ({"mtu": 1400}, ["change-setting"], "mtu: (not set) -> 1400"),
+        ({"log-driver": "journald"}, ["change-setting"], "log-driver: json-file -> journald"),
+        ({"bip": "10.9.0.1/24"}, ["interrupt-tasks"], "lose their addresses"),
+        ({"storage-driver": "overlay2"}, [], ""),
+    ],
+)
+def test_gates(declared: dict[str, Any], gates: list[str], text: str) -> None:
+    edit, restart = planned(docker(), declared)
+    assert [*edit.gates, *restart.gates] == gates
+    assert text in edit.consequence + restart.consequence
+
+
+@pytest.mark.parametrize(
+    ("host", "declared", "message"),
+    [
+        (docker(), {"log-levl": "warn"}, "did you mean log-level"),
+        (docker(), {"registry-mirror": "a"}, "did you mean registry-mirrors"),
+        (docker(options="-H fd://"), {"hosts": ["fd://"]}, "gives Docker --host"),
+        (docker(options="--config-file /a.json"), {"debug": True}, "--config-file=/a.json"),
+        (docker(), {"storage-driver": "vfs"}, "overlay2 -> vfs .* no longer finds its images"),
+        (docker(), {"data-root": "/srv"}, "no longer finds its images"),
+        (docker(), {"userns-remap": "default"}, "no longer finds its images"),
+        (docker({"storage-driver": "overlay2"}), {"storage-driver": None}, "no longer finds its images"),
+        (docker({"storage-driver": "vfs"}), {"debug": True}, "no longer finds its images"),
+    ],
+)
+def test_the_file_is_not_written_if_the_restart_is_refused(
+    host: ModelHost, declared: dict[str, Any], message: str
+) -> None:
+    with pytest.raises(StepFailed, match=message):
+        host.plan(steps(declared)[1])
+
+
+def test_only_a_docker_without_data_may_get_another_storage() -> None:
+    host, write = stopped_docker(), steps({"storage-driver": "vfs"})[1]
+    host.given[DaemonHelp] = HELP
+    assert host.plan(write) is not None
+    with pytest.raises(StepFailed, match="no longer finds its images"):
+        host.mkdir("/var/lib/docker").write("/var/lib/docker/engine-id", "").plan(write)
+
+
+def test_a_written_setting_is_drift_until_docker_has_read_it() -> None:
+    declared: dict[str, Any] = {"debug": True}
+    reloaded = docker().write(SETTINGS, json.dumps(declared), STARTED + 50)  # as after chapter 7
+    assert [reloaded.plan(step) for step in steps(declared)] == [None] * 3
+    interrupted = reloaded.write(WRITTEN, "", STARTED + 50).plan(steps(declared)[2])
+    assert interrupted is not None
+    assert interrupted.actions == ("restart",)
+
+    declared = {"log-driver": "journald"}
+    report, edit, restart = map(docker(declared).plan, steps(declared))
+    assert (report, edit) == (None, None)
+    assert restart is not None
+    assert "-log-driver: json-file\n+log-driver: journald" in restart.diff
+
+
+def test_what_adopt_may_declare() -> None:
+    content = {"mtu": 1400, "insecure-registries": ["a:1"], "log-opts": {"splunk-token": "s3cret"}}
+    assert declarable(content) == {"mtu": 1400}

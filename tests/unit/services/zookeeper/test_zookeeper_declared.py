@@ -1,0 +1,73 @@
+"""`zookeeper.settings`: what is written, what asks at a gate, and what is refused before zoo.cfg changes."""
+
+from __future__ import annotations
+
+import pytest
+from model_host import STARTED, ModelHost
+from zookeeper_payloads import HADOOP, ZOO_CFG, recorded, running_member, site
+
+from runbook.errors import StepFailed
+from runbook.remote.engine.step import Change
+from runbook.services.zookeeper.config import ZooCfg, running_differences
+from runbook.services.zookeeper.running import RunningSettings
+from runbook.services.zookeeper.settings import declarable
+from runbook.services.zookeeper.steps import service, settings
+
+
+def member(version: str = "3.4.6") -> ModelHost:
+    return running_member().write(f"{site().zookeeper.home}/zookeeper-{version}.jar", "")
+
+
+def edit(host: ModelHost, declared: dict[str, str | None]) -> Change | None:
+    desired = site(settings=declared)
+    return host.plan(settings(desired, desired.hosts[0])[0])
+
+
+def test_a_listed_setting_is_written_without_a_gate_and_null_removes_one() -> None:
+    change = edit(member(), {"maxClientCnxns": "200", "autopurge.purgeInterval": None})
+    assert change is not None
+    assert change.content == (HADOOP.replace("autopurge.purgeInterval=24\n", "") + "maxClientCnxns=200\n").encode()
+    assert change.gates == ()
+    assert edit(member(), {"autopurge.purgeInterval": "24", "snapCount": None}) is None
+
+
+def test_an_unlisted_setting_asks_before_the_file_is_written() -> None:
+    change = edit(member(), {"syncEnabled": "false"})
+    assert change is not None
+    assert (change.gates, "syncEnabled: true -> false" in change.consequence) == (("change-setting",), True)
+
+
+@pytest.mark.parametrize(
+    ("version", "declared", "message"),
+    [
+        ("3.8.4", {"maxClientCnxn": "1"}, "did you mean maxClientCnxns"),
+        ("3.4.6", {"standaloneEnabled": "false"}, "3.4.6 has no setting standaloneEnabled.*3.5 or later"),
+        ("unknown", {"standaloneEnabled": "false"}, "set zookeeper.version"),
+        ("3.4.6", {"dataLogDir": "/ssd"}, "dataLogDir: /var/lib/zookeeper -> /ssd .* is refused"),
+    ],
+)
+def test_refusals(version: str, declared: dict[str, str | None], message: str) -> None:
+    with pytest.raises(StepFailed, match=message):
+        edit(member(version), declared)
+
+
+@pytest.mark.parametrize(("host", "directory"), [(ModelHost(), "/ssd"), (member(), "/var/lib/zookeeper/")])
+def test_a_directory_that_leaves_no_data_behind_is_free(host: ModelHost, directory: str) -> None:
+    change = edit(host, {"dataLogDir": directory})
+    assert change is not None
+    assert change.gates == ()
+
+
+def test_no_restart_activates_a_directory_that_others_wrote() -> None:
+    added = member().write(ZOO_CFG, f"{HADOOP}dataLogDir=/ssd\n", STARTED + 100)
+    with pytest.raises(StepFailed, match=r"dataLogDir: .* -> /ssd .* is refused"):
+        added.plan(service(site()))
+    conf = recorded("zookeeper-3.8/leader.conf.txt")
+    removed = running_differences(conf.replace("dataLogDir=/tmp/zk/n2", "dataLogDir=/ssd"), ZooCfg(HADOOP), 2)
+    with pytest.raises(StepFailed, match=r"dataLogDir: /ssd/data -> /var/lib/zookeeper .* is refused"):
+        member().plan(service(site(), RunningSettings("7", {"dataLogDir": removed["dataLogDir"]})))
+
+
+def test_what_adopt_may_declare() -> None:
+    config = ZooCfg(f"{HADOOP}maxClientCnxns=60\nssl.keyStore.password=hunter22\ntypo=1\n")
+    assert declarable(config) == {"autopurge.purgeInterval": "24", "autopurge.snapRetainCount": "30"}
