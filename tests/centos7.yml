@@ -70,6 +70,7 @@ programs:
     verbs:
       create: {short: "+Pith:m:u:w:a:v:l:e:p:", long: "name= privileged pid= uts= userns= publish-all interactive tty oom-kill-disable oom-score-adj= cidfile= entrypoint= hostname= memory= memory-reservation= memory-swap= kernel-memory= user= workdir= cpu-period= cpu-quota= cpuset-cpus= cpuset-mems= cpu-shares= blkio-weight= memory-swappiness= net= mac-address= ip= ip6= ipc= pids-limit= restart= read-only log-driver= cgroup-parent= volume-driver= stop-signal= isolation= shm-size= attach= volume= tmpfs= link= net-alias= device= label= label-file= env= env-file= publish= expose= dns= dns-search= dns-opt= add-host= volumes-from= cap-add= cap-drop= group-add= security-opt= ulimit= log-opt="}
       cp: {short: "L", long: "follow-link"}
+      daemon: {long: "help"}  # docker/daemon.go
       diff: {}
       exec: {short: "+itdu:", long: "detach-keys= interactive tty detach user= privileged"}
       images: {short: "qaf:", long: "quiet all no-trunc digests format= filter="}
@@ -95,6 +96,7 @@ programs:
       update: {short: "m:", long: "blkio-weight= cpu-period= cpu-quota= cpuset-cpus= cpuset-mems= cpu-shares= memory= memory-reservation= memory-swap= kernel-memory= restart="}
       version: {short: "f:", long: "format="}
       wait: {}
+  dockerd: {short: "", long: "help", source: "from Docker 1.12 on; call it only after `command -v`"}
 
   # others
   awk: {short: "+F:v:f:", long: "", source: "POSIX, awk; functions beyond it are among the rules"}

@@ -215,6 +215,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield marathon_steps.service(site, host)
         yield from docker_steps.image_steps(site, host)
         yield from docker_steps.configured_service(site, host)
+    yield docker_steps.DeclaredDockerSettings.of({"debug": True})
     yield docker_steps.install(site)
     yield docker_steps.service(site)
     yield from docker_steps.drift(site)
