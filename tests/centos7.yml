@@ -51,6 +51,7 @@ programs:
   flock: {short: "+sexnouw:E:", long: "shared exclusive unlock nonblocking nb timeout= wait= conflict-exit-code= close", source: "util-linux v2.23, sys-utils/flock.c"}
   nsenter: {short: "+t:m::u::i::n::p::U::r::w::F", long: "target= mount? uts? ipc? net? pid? user? root? wd? no-fork", source: "util-linux v2.23, sys-utils/nsenter.c"}
   runuser: {short: "c:fg:G:lmps:u:", long: "", source: "util-linux v2.23, login-utils/su-common.c"}
+  su: {short: "+c:s:", long: "", source: "util-linux v2.23, login-utils/su-common.c; for Ubuntu 14.04, which has no runuser"}
   logger: {short: "f:ip:st:u:dTn:P:", long: "id stderr file= priority= tag= socket= udp tcp server= port=", source: "util-linux v2.23, misc-utils/logger.c"}
 
   # systemd 219-19 (RHEL 7.2)

@@ -1,4 +1,4 @@
-"""The users of a host, and the files to which they have access. Sources: getent(1); runuser(1); test(1)."""
+"""The users of a host, and the files to which they have access. Sources: getent(1); runuser(1); su(1); test(1)."""
 
 from __future__ import annotations
 
@@ -55,6 +55,7 @@ user=$1; shift
 tests='while [ $# -gt 0 ]; do if test "$1" "$2"; then echo yes; else echo no; fi; shift 2; done; echo end'
 cd / || exit
 [ -n "$user" ] || exec sh -c "$tests" sh "$@"
+command -v runuser >/dev/null || exec su -s /bin/sh -- "$user" -c "$tests" sh "$@"
 exec runuser -u "$user" -- sh -c "$tests" sh "$@\""""
 
     @property

@@ -102,7 +102,10 @@ class PackagedUnit(ReportOnlyStep):
         return (Unit(self.unit), PackageFiles(self.package), *verified)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        differences = self.differences(host_of(state))
+        host = host_of(state)
+        if host.value(PackageFiles(self.package)) is None and (host.value(Unit(self.unit)) or NO_UNIT).fragment:
+            return Change(f"not evaluated: no package {self.package} to compare it with", kept=True, is_evaluated=False)
+        differences = self.differences(host)
         if not differences:
             return None
         return Change(
@@ -170,10 +173,11 @@ class PackagedUnit(ReportOnlyStep):
                 unit is not None and self.command and _starts_only(unit.text, self.command)
             ):
                 continue
-            diff = f"-{path}: as in package {self.package}\n+{path}: rpm -V: {flags}\n"
+            result = f"{'dpkg -V' if flags.startswith('??') else 'rpm -V'}: {flags}"  # dpkg compares only the content
+            diff = f"-{path}: as in package {self.package}\n+{path}: {result}\n"
             if unit is not None and "5" in flags:
                 diff += unit.added.partition("\n")[2]
-            change = "was removed" if flags == "missing" else f"was changed after installation (rpm -V: {flags})"
+            change = "was removed" if flags == "missing" else f"was changed after installation ({result})"
             yield f"{path} {change}", diff
 
 

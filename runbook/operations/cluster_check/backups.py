@@ -138,7 +138,11 @@ def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
             evidence = f"{backup.id} lacks {first(missing, 5)}"
             yield Finding(host, "could not be rebuilt", evidence, hint, Severity.WARNING)
     if whole := [host for host, missing in lacking.items() if not missing]:
-        yield Finding("", "hosts that could be rebuilt", f"{first(whole, 20)}, from {backup.id}", "", Severity.OK)
+        cause, evidence = "hosts that could be rebuilt", f"{first(whole, 20)}, from {backup.id}"
+        if unsavable := backup.manifest.parts[SoftwarePart.name].get("unsavable"):
+            cause += " with your own copies of their software"
+            evidence += f", which cannot hold {first(unsavable, 6)}"
+        yield Finding("", cause, evidence, "", Severity.OK)
 
 
 def _aged(part: str, what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:

@@ -25,6 +25,7 @@ from runbook.remote.modes import Mode
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.deployments import before_interruption
+from runbook.services.common.systems import require_systemd
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances
@@ -39,6 +40,7 @@ from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.registry.chapter import RegistryChapter
+from runbook.services.versions.review import require_installable
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters
@@ -200,6 +202,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
             self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0, required=True)
+            require_systemd(hosts, "change the daemons of")
+            require_installable(self.on({host.name: host for role in ROLES for host in change.joining(role)}.values()))
             if change.lost:
                 self.check(CLAIM, change.losses.do_not_run, PATIENCE, required=True)
             return list(self._requests())

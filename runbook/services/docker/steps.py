@@ -57,6 +57,7 @@ RESTART = "restart-docker"
 PATHS = (
     *("/etc/docker", SETTINGS, "/etc/docker/key.json", "/etc/docker/certs.d"),
     *("/etc/sysconfig/docker", "/etc/sysconfig/docker-storage", "/etc/sysconfig/docker-network"),
+    "/etc/default/docker",
     f"/etc/systemd/system/{UNIT}.service.d",
 )
 """The settings that Docker and its unit read. A user who may write to one of them can become root."""

@@ -9,6 +9,7 @@ from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.yum import Offer
 from runbook.findings import Finding, Severity
+from runbook.remote.hosts import Hosts
 from runbook.services.common.versions import version_numbers
 from runbook.services.versions.docker_package import storage_driver
 from runbook.services.versions.inventory import (
@@ -24,7 +25,7 @@ from runbook.services.versions.routes import Hop, is_older, lost_storage, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, is_only_read, of_image, unsupported
 from runbook.site import HostParameters, Site, zookeeper_archive
 from runbook.steps import yum
-from runbook.steps.installing import DOCKER, MARATHON, MESOS, instead_of_installing
+from runbook.steps.installing import DOCKER, MARATHON, MESOS, instead_of_installing, package_manager
 
 _UNITS = {Component.MESOS: MESOS, Component.MARATHON: MARATHON, Component.DOCKER: DOCKER}
 
@@ -86,6 +87,20 @@ def _newest_docker(site: Site, facts: HostFacts) -> Offer:
         return yum.newest(facts, site.docker.package, site.saved_software)
     except FactUnknown as error:
         return Offer("", error.cause)
+
+
+def require_installable(hosts: Hosts) -> None:
+    """Raise StepFailed if a host without rpm lacks a package of its roles. One that does not answer is left out."""
+    members = {host.name: host for host in hosts}
+
+    def refusals(facts: HostFacts) -> list[Refusal]:
+        if package_manager(facts) == "rpm":
+            return []
+        return list(VersionSurvey.read(hosts.site, members[facts.name], facts).refusals.values())
+
+    for name, answer in hosts.examine(refusals).items():
+        if isinstance(answer, list) and answer:
+            raise StepFailed(f"{name}: {answer[0].cause}", answer[0].hint)
 
 
 def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -50,3 +53,13 @@ def test_the_ends_of_files(facts: HostFacts, tmp_path: Path) -> None:
 @pytest.mark.parametrize("printed", [Fetched(0), Fetched(0, "babble\n"), Fetched(1), Fetched(2, "", "it failed")])
 def test_output_that_proves_nothing_is_unknown(fact: AnyFact, printed: Fetched) -> None:
     assert isinstance(printing({type(fact): printed})[fact], Unknown)
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+def test_su_stands_in_for_runuser(tmp_path: Path) -> None:
+    for program in ("sh", "su"):
+        (tmp_path / program).symlink_to(shutil.which(program))
+    fact = DeniedPaths("nobody", ("/etc/passwd",), ("/etc/group",))
+    command = ["sh", "-c", fact.script, "sh", *fact.arguments]
+    output = subprocess.check_output(command, env={"PATH": str(tmp_path)}, text=True)
+    assert fact.read(Fetched(0, output)) == ("/etc/passwd",)

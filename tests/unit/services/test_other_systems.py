@@ -29,7 +29,7 @@ from runbook.services.marathon.stalls import EVENTS, is_stalled
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import HostVersions, Inventory
 from runbook.services.versions.order import UpgradeOrder
-from runbook.services.versions.review import installed_findings
+from runbook.services.versions.review import installed_findings, require_installable
 from runbook.services.versions.steps import MesosPackage
 from runbook.site import Site
 from runbook.steps import File, Package, Service
@@ -172,6 +172,11 @@ def test_an_apply_changes_no_host_if_one_has_no_systemd(two_hosts: Hosts) -> Non
 def test_an_operation_is_refused_without_systemd(two_hosts: Hosts) -> None:
     with pytest.raises(StepFailed, match=f"cannot drain {two_hosts.members[1].name}: the host does not run systemd"):
         require_systemd(two_hosts, "drain")
+
+
+def test_an_operation_that_would_install_is_refused_without_rpm(two_hosts: Hosts) -> None:
+    with pytest.raises(StepFailed, match="cannot install mesos: the runbook installs only with RPM"):
+        require_installable(two_hosts.only(two_hosts.members[0].name))
 
 
 def test_without_a_journal_syslog_shows_a_stalled_marathon() -> None:

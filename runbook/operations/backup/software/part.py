@@ -73,11 +73,15 @@ class ClusterSoftware:
             items.add(_JAVA_ITEM)
         return items
 
+    @property
+    def unsavable(self) -> set[str]:
+        """The items that some host has in a form that no backup saves."""
+        return {item for software in self.hosts.values() for item in software.unsavable}
+
     def absent(self, items: set[str]) -> set[str]:
         """Return those of `items` that no host has. A Java without a package cannot be saved, but is not absent."""
         has_java = any(software.has_java for software in self.hosts.values())
-        unsavable = {item for software in self.hosts.values() for item in software.unsavable}
-        return items - self.items - unsavable - ({_JAVA_ITEM} if has_java else set())
+        return items - self.items - self.unsavable - ({_JAVA_ITEM} if has_java else set())
 
 
 class SoftwarePart(Part):
@@ -107,7 +111,8 @@ class SoftwarePart(Part):
         rebuilt = [f"{package.name}-{package.version}" for package in contents.packages if package.rebuilt]
         if rebuilt:
             text += f"; rebuilt from installed files: {first(rebuilt, 5)}"
-        return {"text": text, "rebuilt": rebuilt, "holds": sorted(cluster.items - lacks.keys()), "lacks": lacks}
+        summary = {"text": text, "rebuilt": rebuilt, "holds": sorted(cluster.items - lacks.keys()), "lacks": lacks}
+        return {**summary, "unsavable": sorted(cluster.unsavable)} if cluster.unsavable else summary
 
     def _examine(self) -> ClusterSoftware:
         """Ask the hosts. Raises BackupError if nothing is known of any."""

@@ -291,7 +291,8 @@ def _unit_files(host: HostFacts, unit: str) -> tuple[list[str], list[str]]:
     loaded = (host.value(Unit(unit)) or NO_UNIT).fragment
     candidates = host.existing(map(FileText, filter(None, [*local, loaded, packaged])))
     drop_ins = {}
-    for directory in reversed(_drop_in_directories(unit)):
+    beside = [FileTree(f"{loaded}.d")] if loaded.startswith("/lib/") else []  # Debian without a merged /usr
+    for directory in reversed([*_drop_in_directories(unit), *beside]):
         for file in host.value(directory) or ():
             if fnmatchcase(file.name, "[!.]*.conf") and file.path == f"{directory.path}/{file.name}":
                 drop_ins[file.name] = file.path

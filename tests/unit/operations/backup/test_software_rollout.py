@@ -25,7 +25,7 @@ from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.overview.checks import _software
-from runbook.services.overview.host_report import PROGRAMS, HostReport
+from runbook.services.overview.host_report import HostReport
 from runbook.services.versions import review
 from runbook.services.zookeeper.install import installation
 from runbook.site import Site
@@ -185,7 +185,7 @@ def test_a_missing_dependency_is_found_before_any_host_is_asked(load: Load, tmp_
 
 
 def preflight(site: Site, model: ModelHost) -> Finding:
-    model.given[PROGRAMS] = ()
+    model.given[ProgramPath] = None
     return _software(site, HostReport(site.hosts[0], Output(status=0), model.facts(), {}))
 
 
