@@ -51,6 +51,10 @@ def replacing(texts: Mapping[str, str]) -> Edit:
 
 
 def survey(site: Site, host: HostParameters, edit: Edit | None = None) -> HostSurvey:
+    return HostSurvey.read(PRELIMINARY, host.address, model_of(site, host, edit).facts())
+
+
+def model_of(site: Site, host: HostParameters, edit: Edit | None = None) -> ModelHost:
     model = networked(with_containers(*_containers(site, host), images={}), ip_of(host))
     model.name = host.name
     model.install("mesos", site.mesos.version).install("marathon", site.marathon.version)
@@ -68,7 +72,7 @@ def survey(site: Site, host: HostParameters, edit: Edit | None = None) -> HostSu
         edit(model)
     for unit in model.units.keys() & {MASTER, SLAVE, "marathon"}:
         start(model, unit)
-    return HostSurvey.read(PRELIMINARY, host.address, model.facts())
+    return model
 
 
 def _zookeeper(model: ModelHost, site: Site, host: HostParameters) -> None:

@@ -92,10 +92,12 @@ def _compared(draft: Draft, site: Site) -> Iterator[Finding]:
             needs_docker = role == "docker" or bool(ROLES[role].created_in)
             if not host.allows(role, SupportLevel.CHANGE) or (is_hung and needs_docker):
                 skipped[role].append(host.name)
-    for role, names in skipped.items():
-        if names:
-            hint = "`verify` cannot compare it there; the table of services has the cause"
-            yield Finding(", ".join(names), NOT_COMPARED, ROLES[role].title, hint, Severity.UNKNOWN)
+    titles: dict[str, list[str]] = {}
+    for role in filter(skipped.get, ROLES):
+        titles.setdefault(", ".join(skipped[role]), []).append(ROLES[role].title)
+    for names, services in titles.items():
+        hint = "`verify` cannot compare them there; the table of services has the cause"
+        yield Finding(names, NOT_COMPARED, ", ".join(services), hint, Severity.UNKNOWN)
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = hosts.only(*draft.having())
         yield from differences(site, answering, skipped)

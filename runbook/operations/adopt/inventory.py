@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Iterator
-from dataclasses import astuple, dataclass, replace
+from dataclasses import dataclass, replace
 
 import pandas as pd
 
@@ -23,6 +23,7 @@ from runbook.views.tables import Table
 from runbook.wording import plural
 
 UNKNOWN = "unknown"
+_SHORT = {SupportLevel.READ: "read", SupportLevel.CHANGE: "read, change", SupportLevel.INSTALL: "read, change, install"}
 
 
 @dataclass(frozen=True)
@@ -75,8 +76,12 @@ class ServiceInventory:
     @property
     def table(self) -> Table:
         """The services as a table."""
-        cells = [(*astuple(row)[:4], row.can, row.unasked) for row in self._merged()]
-        frame = pd.DataFrame(cells, columns=["host", "service", "found", "started by", "the runbook can", "not asked"])
+        cells = []
+        for row in self._merged():
+            level, cause = (_SHORT[row.support.level], row.support.cause) if row.support else ("", "")
+            cells.append((row.host, row.service, row.found, row.started_by, level, cause, row.unasked))
+        columns = ["host", "service", "found", "started by", "the runbook can", "why not more", "not asked"]
+        frame = pd.DataFrame(cells, columns=columns)
         return Table(frame.loc[:, (frame != "").any()], "services")
 
     @property

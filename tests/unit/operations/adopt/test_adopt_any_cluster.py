@@ -1,0 +1,431 @@
+"""`adopt` writes a valid file for whatever it finds, and its table names what it could not ask.
+
+The hosts are models. The services are replaced at their clients, and answer for the site that made the models.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from adopted_hosts import apps, model_of
+from kazoo.exceptions import NoNodeError
+from model_daemons import PIDS
+from model_docker import run_in_container, running_docker, silenced
+from model_host import ModelHost, on_models
+from model_system import networked
+
+from runbook.errors import EndpointUnreachable, HostUnreachable, NotReady
+from runbook.facts import Unknown
+from runbook.facts.files import FileDigest, FileText
+from runbook.facts.names import Interfaces
+from runbook.facts.packages import InstalledPackage, OwningPackage
+from runbook.facts.processes import Process
+from runbook.facts.system import HostPlatform, Platform, SupportLevel, SystemName, Uname
+from runbook.facts.units import Unit
+from runbook.findings import Severity
+from runbook.operations.adopt import Access, Adoption, FoundService, adopt, adoption, listing, reports
+from runbook.operations.adopt.reports import ServiceReport
+from runbook.services.marathon import checks as marathon_checks
+from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
+from runbook.services.zookeeper.config import PROCESS, server_lines
+from runbook.site import Site
+
+MEMBER = "zookeeper, mesos_master, mesos_slave, marathon, docker"
+SITE = Site.parse(
+    f"""
+name: test
+hosts:
+  - {{name: node1, address: 198.51.100.11, roles: [{MEMBER}]}}
+  - {{name: node2, address: 198.51.100.12, roles: [{MEMBER}]}}
+  - {{name: node3, address: 198.51.100.13, roles: [{MEMBER}, registry]}}
+mesos: {{zk_path: /shop/mesos, master: {{port: 5050}}, slave: {{work_dir: /data/slave, ports: "[8700-8800]"}}}}
+marathon: {{http_port: 8280, zk_path: /shop/marathon}}
+mysql: {{host: node2}}
+open_ports: 5050-9100
+images:
+  mysql: {{tag: "mysql:5.7.13", file: mysql.tar, sha256: "{"0" * 64}"}}
+  registry: {{tag: "registry:2.3.0", file: registry.tar, sha256: "{"0" * 64}"}}
+""",
+    Path("/srv/test.yml"),
+)
+IPS = [host.address for host in SITE.hosts]
+FLAGS: Mapping[str, Mapping[str, str]] = {
+    "zookeeper": {"clientPort": "2181"},
+    "mesos_master": {"port": "5050", "work_dir": "/var/lib/mesos", "zk": SITE.mesos_zk},
+    "mesos_slave": {
+        "port": "5051",
+        "work_dir": "/data/slave",
+        "containerizers": "docker,mesos",
+        "executor_registration_timeout": "5mins",
+        "resources": "ports:[8700-8800]",
+        "master": SITE.mesos_zk,
+    },
+    "marathon": {"http_port": "8280", "master": SITE.mesos_zk, "zk": SITE.marathon_zk},
+}
+VERSIONS = {"zookeeper": "3.4.6", "mesos_master": "0.28.0", "mesos_slave": "0.28.0", "marathon": "1.1.1"}
+BROKEN = Unknown("it is broken")
+
+
+def znodes() -> dict[str, bytes]:
+    nodes = {}
+    for number, ip in enumerate(IPS):
+        nodes[f"/shop/mesos/json.info_{number:010}"] = json.dumps({"ip": ip, "port": 5050, "hostname": ip}).encode()
+        nodes[f"/shop/marathon/leader/member_{number:010}"] = f"{ip}:8280".encode()
+    return nodes
+
+
+@dataclass
+class Cluster:
+    """`silent`: the roles whose daemons this machine cannot ask. `skipped`: what `adopt` did not compare."""
+
+    hosts: dict[str, ModelHost | Unknown]
+    silent: set[str] = field(default_factory=set)
+    znodes: dict[str, bytes] = field(default_factory=znodes)
+    frameworks: list[FrameworkRecord] = field(default_factory=list)
+    skipped: dict[str, list[str]] = field(default_factory=dict)
+
+    def __getitem__(self, name: str) -> ModelHost:
+        host = self.hosts[name]
+        assert isinstance(host, ModelHost)
+        return host
+
+    def adopt(self, address: str = IPS[0], name: str = "test.yml") -> Adoption:
+        for host, model in self.hosts.items():
+            if isinstance(model, ModelHost):
+                model.given.setdefault(Uname, SystemName(host))
+        result = adopt([address], Access(), Path("/srv", name))
+        (text,) = result.files.values()
+        assert Site.parse(text, Path("/srv", name)).to_json() == result.site.to_json()
+        assert [finding for finding in result.findings if "artifact" in str(finding) or name in str(finding)] == []
+        return result
+
+    def require(self, role: str) -> None:
+        if role in self.silent:
+            raise EndpointUnreachable(f"{role} refused the connection", "open the firewall")
+
+    def ask(self, site: Site, role: str, address: str, port: int) -> ServiceReport:
+        self.require(role)
+        if address not in IPS or str(port) not in FLAGS[role].values():
+            raise EndpointUnreachable(f"nothing listens at {address}:{port}", "correct the port")
+        return ServiceReport(VERSIONS[role], FLAGS[role])
+
+    @contextmanager
+    def session(self, site: Site) -> Iterator[Any]:
+        if "zookeeper" in self.silent:
+            raise NotReady("ZooKeeper opened no session", "start it")
+        yield SimpleNamespace(get_children=self.children, get=lambda path: (self.znodes.get(path, b""), None))
+
+    def children(self, path: str) -> list[str]:
+        prefix = f"{path.rstrip('/')}/"
+        names = {node.removeprefix(prefix).partition("/")[0] for node in self.znodes if node.startswith(prefix)}
+        if not names:
+            raise NoNodeError
+        return sorted(names)
+
+    def state(self) -> ClusterState:
+        self.require("mesos_master")
+        slaves = [SlaveRecord(ip, ip, f"slave(1)@{ip}:5051") for ip in IPS]
+        return ClusterState(f"master@{IPS[0]}:5050", slaves, self.frameworks)
+
+    def marathon(self, *_: object, **__: object) -> Any:
+        self.require("marathon")
+        running = apps(SITE)
+        info = {"leader": f"{IPS[1]}:8280", "zookeeper_config": {"zk": SITE.marathon_zk}}
+        database = running[-1] | {"tasks": [{"host": IPS[1]}]}
+        return nullcontext(SimpleNamespace(apps=lambda: running, app=lambda _: database, pods=list, info=lambda: info))
+
+    def differences(self, site: Site, hosts: object, skipped: Mapping[str, list[str]]) -> tuple[()]:
+        self.skipped = {role: names for role, names in skipped.items() if names}
+        return ()
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
+    cluster = Cluster({host.name: model_of(SITE, host) for host in SITE.hosts})
+    cluster.frameworks.append(FrameworkRecord("1", "marathon", True, webui_url=f"http://{IPS[1]}:8280"))
+    for host in SITE.hosts:
+        cluster[host.name].given[FileDigest] = None  # no host has kept the RPM file
+    names = {host.address.replace(".", "-"): host.name for host in SITE.hosts}
+    on_models(monkeypatch, lambda name: cluster.hosts[names.get(name, name)])
+    monkeypatch.setattr(reports, "_ask", cluster.ask)
+    monkeypatch.setattr(listing, "Masters", lambda _: nullcontext(SimpleNamespace(cluster=cluster.state)))
+    for module in (listing, marathon_checks):
+        monkeypatch.setattr(module, "session_of", cluster.session)
+    for module in (listing, reports):
+        monkeypatch.setattr(module, "Marathon", cluster.marathon)
+    monkeypatch.setattr(adoption, "differences", cluster.differences)
+    monkeypatch.setattr(adoption, "left_behind", lambda *_: ())
+    return cluster
+
+
+def row(result: Adoption, service: str, host: str = "") -> FoundService:
+    (found,) = (row for row in result.services if (row.host, row.service) == (host, service))
+    return found
+
+
+def level(result: Adoption, service: str, host: str) -> SupportLevel | None:
+    support = row(result, service, host).support
+    return support.level if support else None
+
+
+def problems(result: Adoption) -> list[str]:
+    """Return the findings that make `verify` fail, without that about the model's passwords of MySQL."""
+    found = (finding for finding in result.findings if finding.severity is Severity.PROBLEM)
+    return [finding.summary for finding in found if not finding.cause.startswith("6.2")]
+
+
+def assert_whole(result: Adoption) -> None:
+    """Assert that the file has all hosts, apps and MySQL, and the values that differ from the defaults."""
+    site = result.site
+    assert [(host.address, host.roles) for host in site.hosts] == [(host.address, host.roles) for host in SITE.hosts]
+    assert (site.apps.keys(), site.mysql.host) == (SITE.apps.keys(), "node2")
+    for name in ("mesos.zk_path", "mesos.master.port", "mesos.slave.ports", "marathon.http_port", "marathon.zk_path"):
+        assert site.value(name) == SITE.value(name), name
+
+
+def without_process(host: ModelHost, unit: str) -> None:
+    """Remove a daemon with its unit and its package."""
+    del host.processes[PIDS[unit]], host.units[unit], host.files[f"/usr/lib/systemd/system/{unit}.service"]
+    host.packages.pop(unit.partition("-")[0], None)
+
+
+def in_containers(ip: str, myid: int) -> ModelHost:
+    host = networked(running_docker(), ip).install("docker-engine", "1.11.1-1")
+    servers = "".join(f"{key}={value}\n" for key, value in server_lines(SITE).items())
+    host.write("/proc/201/root/conf/zoo.cfg", f"dataDir=/data\ntickTime=2000\ninitLimit=7\n{servers}")
+    host.write("/proc/201/root/data/myid", f"{myid}\n")
+    run_in_container(host, "zk", 201, "java", PROCESS, "/conf/zoo.cfg", mounts={"/data": "/srv/zk"})
+    for name, pid, role in (("mesos-master", 202, "mesos_master"), ("mesos-slave", 203, "mesos_slave")):
+        variables = {f"MESOS_{flag.upper()}": value for flag, value in FLAGS[role].items()}
+        run_in_container(host, name, pid, name, environment=variables, mounts={"/data": "/srv/mesos"})
+    words = [word for flag, value in FLAGS["marathon"].items() for word in (f"--{flag}", value)]
+    return run_in_container(host, "marathon", 204, "java", "mesosphere.marathon.Main", *words)
+
+
+# systems
+
+
+def test_an_installed_marathon_needs_no_rpm_file(cluster: Cluster) -> None:
+    result = cluster.adopt()
+    assert_whole(result)
+    assert (result.site.artifacts, problems(result), cluster.skipped) == ({}, [], {})
+    assert row(result, "marathon", "node1").can == "read and back up, verify, change and restart, install and upgrade"
+    assert "#   marathon on node1, node2, node3: 1.1.1-1.0.472.el7, started by marathon.service\n" in result.text
+    assert [row.service for row in result.services if row.unasked] == []
+
+
+def test_hosts_of_different_systems_give_no_false_finding(cluster: Cluster) -> None:
+    cluster["node1"].install("mesos", "0.28.0-2.0.16.debian81").platform = HostPlatform("Debian 8", "dpkg", True)
+    cluster["node2"].install("mesos", "0.28.0-2.0.16.debian81").platform = HostPlatform("Ubuntu 14.04", "dpkg", False)
+    result = cluster.adopt()
+    assert_whole(result)
+    assert (result.site.mesos.version, problems(result)) == (SITE.mesos.version, []), "a rollout installs on node3"
+    levels = [level(result, "mesos_slave", host.name) for host in SITE.hosts]
+    assert levels == [SupportLevel.CHANGE, SupportLevel.READ, SupportLevel.INSTALL]
+    assert cluster.skipped == {role: ["node2"] for role in SITE.hosts[1].roles}
+    assert not result.expressed
+
+
+def test_another_version_where_nothing_is_installed_is_a_warning(cluster: Cluster) -> None:
+    cluster["node1"].install("mesos", "0.27.2-1").platform = HostPlatform("Debian 8", "dpkg", True)
+    (finding,) = (finding for finding in cluster.adopt().findings if "version" in finding.cause)
+    assert (finding.subject, finding.severity) == ("node1", Severity.WARNING)
+    assert finding.evidence.endswith("this host has 0.27.2-1")
+
+
+def test_programs_without_packages_have_the_version_that_they_report(cluster: Cluster) -> None:
+    for host in SITE.hosts:
+        cluster[host.name].packages.clear()
+    result = cluster.adopt()
+    assert_whole(result)
+    assert (result.site.mesos.version, result.site.marathon.version) == ("0.28.0", "1.1.1")
+    assert level(result, "mesos_master", "node1") is SupportLevel.CHANGE
+    assert "version: 0.28.0 # as the daemons report it" in result.text
+
+
+def test_paths_of_containers_are_those_on_the_host(cluster: Cluster) -> None:
+    cluster.hosts = {f"node{myid}": in_containers(ip, myid) for myid, ip in enumerate(IPS, start=1)}
+    result = cluster.adopt()
+    site = result.site
+    assert [host.roles for host in site.hosts] == [SITE.hosts[0].roles] * 3
+    assert (site.zookeeper.data_dir, site.zookeeper.init_limit) == ("/srv/zk", 7)
+    assert (site.mesos.slave.work_dir, site.apps.keys()) == ("/srv/mesos/slave", SITE.apps.keys())
+    inside = [finding.evidence.partition(":")[0] for finding in result.findings if "only in a" in finding.cause]
+    assert inside == ["zookeeper.conf_dir", "mesos.master.work_dir"]
+    assert row(result, "marathon", "node2").started_by == "container marathon"
+    assert (level(result, "marathon", "node2"), result.services.can_verify) == (SupportLevel.READ, False)
+    assert row(result, "registry").found == "none on these hosts"
+
+
+# one unknown fact
+
+
+@pytest.mark.parametrize(
+    ("fact", "service"),
+    [
+        (InstalledPackage, "system"),
+        (Platform, "system"),
+        (Interfaces, "system"),
+        (Uname, "system"),
+        (FileText("/etc/mesos/zk"), "system"),
+        (Unit, "mesos_slave"),
+        (Process(PIDS["marathon"]), "marathon"),
+        (Process(PIDS["mesos-slave"]), "mesos_slave"),
+        (FileText("/etc/zookeeper/conf/zoo.cfg"), "zookeeper"),
+    ],
+    ids=str,
+)
+def test_an_unknown_fact_costs_only_its_row(cluster: Cluster, fact: object, service: str) -> None:
+    cluster["node1"].given[fact] = BROKEN
+    result = cluster.adopt(IPS[1])
+    assert_whole(result)
+    assert result.complete
+    assert BROKEN.cause in row(result, service, result.site.hosts[0].name).unasked
+    assert [row for row in result.services if row.unasked and row.host != result.site.hosts[0].name] == []
+    assert problems(result) == []
+
+
+def test_a_broken_package_database_everywhere_leaves_the_reported_versions(cluster: Cluster) -> None:
+    for host in SITE.hosts:
+        cluster[host.name].given |= {InstalledPackage: BROKEN, OwningPackage: BROKEN}
+    result = cluster.adopt()
+    assert_whole(result)
+    assert (result.site.mesos.version, result.site.docker.version) == ("0.28.0", None)
+
+
+def test_a_hung_docker_is_not_a_missing_registry(cluster: Cluster) -> None:
+    silenced(cluster["node3"])
+    result = cluster.adopt()
+    assert (row(result, "registry").found, row(result, "registry").unasked) == ("unknown", "the containers of node3")
+    assert "did not answer within" in row(result, "docker", "node3").unasked
+    assert cluster.skipped == {"docker": ["node3"]}
+
+
+def test_daemons_in_a_hung_docker_are_asked_over_the_network(cluster: Cluster) -> None:
+    for myid, ip in enumerate(IPS, start=1):
+        cluster.hosts[f"node{myid}"] = silenced(in_containers(ip, myid)).listen(2181).listen(5050)
+    result = cluster.adopt()
+    assert [host.roles for host in result.site.hosts] == [SITE.hosts[0].roles] * 3
+    assert (result.site.marathon.http_port, result.site.apps.keys()) == (8280, SITE.apps.keys())
+    assert "work_dir: /data/slave # no process was read" in result.text
+    assert (row(result, "marathon", "node2").found, row(result, "marathon", "node2").started_by) == ("1.1.1", "unknown")
+
+
+# services that are only listed
+
+
+def test_a_marathon_without_a_process_is_asked(cluster: Cluster) -> None:
+    for host in SITE.hosts:
+        without_process(cluster[host.name], "marathon")
+        del cluster[host.name].files["/etc/marathon/conf/zk"]
+    cluster.frameworks[0] = FrameworkRecord("1", "production", True, webui_url="http://balancer:80")
+    result = cluster.adopt()
+    assert_whole(result)
+    assert problems(result) == []
+    assert "no process on the host was recognised" in row(result, "marathon", "node3").unasked
+    assert row(result, "frameworks").found == "none besides Marathon"
+
+
+def test_a_host_without_ssh_is_described_by_its_daemons(cluster: Cluster) -> None:
+    cluster.hosts["node3"] = Unknown("no route", HostUnreachable("no route", "correct it"))
+    result = cluster.adopt()
+    name = result.site.hosts[2].name
+    assert (result.complete, result.site.hosts[2].roles) == (False, SITE.hosts[0].roles)
+    assert (row(result, "mesos_slave", name).found, level(result, "mesos_slave", name)) == ("0.28.0", None)
+    assert row(result, "system", name).unasked == "SSH: no route"
+    assert row(result, "registry").found == "unknown"
+
+
+def test_a_host_with_only_zookeeper_leads_to_the_cluster(cluster: Cluster) -> None:
+    for unit in PIDS:
+        for host in SITE.hosts:
+            without_process(cluster[host.name], unit)
+    for host in SITE.hosts:
+        model = cluster[host.name]
+        model.files = {
+            path: file for path, file in model.files.items() if "mesos" not in path and "marathon" not in path
+        }
+    assert_whole(cluster.adopt())
+
+
+def test_other_frameworks_are_named(cluster: Cluster) -> None:
+    cluster.frameworks.insert(0, FrameworkRecord("2", "chronos\nhosts: []", True))
+    result = cluster.adopt()
+    assert row(result, "frameworks").found == "chronos\nhosts: [] (not in the parameters)"
+    assert_whole(result)
+
+
+# services that do not answer
+
+
+def test_apps_that_were_not_asked_are_not_empty(cluster: Cluster) -> None:
+    cluster.silent = {"marathon"}
+    result = cluster.adopt()
+    assert (row(result, "apps").found, row(result, "mysql").found) == ("unknown", "unknown")
+    assert "marathon refused the connection" in row(result, "apps").unasked
+    assert (result.site.apps, result.expressed) == ({}, False)
+    assert "# UNKNOWN, and so is MySQL: the apps could not be listed" in result.text
+
+
+def test_a_silent_zookeeper_hides_no_slave(cluster: Cluster) -> None:
+    cluster.silent = {"zookeeper"}
+    result = cluster.adopt()
+    assert_whole(result)
+    assert "ZooKeeper opened no session" in row(result, "further hosts").unasked
+    assert row(result, "frameworks").found == "none besides Marathon"
+
+
+def test_a_cluster_that_only_ssh_reaches_is_written(cluster: Cluster) -> None:
+    cluster.silent = set(FLAGS)
+    result = cluster.adopt()
+    assert [host.roles for host in result.site.hosts] == [host.roles for host in SITE.hosts]
+    assert {row.service for row in result.services if row.found == "unknown"} >= {"apps", "mysql", "frameworks"}
+    assert row(result, "mesos_master", "node1").unasked == "its API: mesos_master refused the connection"
+
+
+# what a parameter file refuses
+
+
+def test_a_slave_without_a_known_master_is_in_the_table(cluster: Cluster) -> None:
+    cluster.silent = set(FLAGS)
+    for host in SITE.hosts:
+        without_process(cluster[host.name], "mesos-master")
+    result = cluster.adopt()
+    assert result.site.hosts[0].roles == ("zookeeper", "docker")
+    assert "requires a host with the role mesos_master" in row(result, "mesos_slave", "node1").found
+    assert sum("a service is not in the parameters" in text for text in problems(result)) == 6
+
+
+def test_a_second_registry_is_in_the_table(cluster: Cluster) -> None:
+    cluster.hosts["node1"] = model_of(SITE, SITE.hosts[0].model_copy(update={"roles": SITE.hosts[2].roles}))
+    cluster["node1"].given[FileDigest] = None
+    result = cluster.adopt()
+    assert [host.name for host in result.site.having("registry")] == ["node1"]
+    assert row(result, "registry", "node3").found.endswith("the parameters describe one registry)")
+
+
+def test_members_with_the_same_id_are_written(cluster: Cluster) -> None:
+    for host in SITE.hosts:
+        cluster[host.name].write("/etc/zookeeper/conf/zoo.cfg", "dataDir=/data\n").write("/data/myid", "2\n")
+    result = cluster.adopt()
+    assert_whole(result)
+    assert any("is already the id of" in text for text in problems(result))
+
+
+def test_a_port_that_is_no_number_is_no_crash(cluster: Cluster) -> None:
+    master = cluster["node1"].processes[PIDS["mesos-master"]]
+    cluster["node1"].processes[master.pid] = replace(master, arguments=(*master.arguments, "--port=http"))
+    assert problems(cluster.adopt()) == [
+        "node1: the parameter applies to all hosts: mesos.master.port is http, and 5050 on most hosts"
+    ]
+
+
+def test_any_name_of_the_file_gives_a_name_of_the_cluster(cluster: Cluster) -> None:
+    assert cluster.adopt(name="My_Cluster.yml").site.name == "my-cluster"
