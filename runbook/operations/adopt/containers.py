@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -48,9 +49,10 @@ class ContainerSurvey:
     @classmethod
     def read(cls, host: HostFacts) -> ContainerSurvey:
         """Read the running containers, except Mesos tasks. Raises the errors of the connection."""
-        try:
+        with suppress(FactUnknown):  # then only Docker itself can tell
             if docker_daemon(host) is None:
                 return cls()
+        try:
             rows = [row for row in host.value(RunningContainers()) or () if not row.name.startswith(TASK_PREFIX)]
             containers = [details.inspected for details in host.existing(InspectedContainer(row.id) for row in rows)]
             registries = _registries(host, containers)

@@ -47,7 +47,7 @@ def zookeeper(draft: Draft) -> Section:
 
     paths = {host: _paths(member) for host, member in members.items()}
     on_host = [host for host in asked if not ((process := members[host].process) and process.container)]
-    if homeless := [host for host in on_host if not paths[host]["home"]]:
+    if homeless := [host for host in on_host if not (paths[host]["home"] or members[host].problem)]:
         evidence, hint = "bin/zkServer.sh was not found", "set zookeeper.home before a rollout"
         draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
     directories = {}
