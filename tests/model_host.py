@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from runbook.facts import Found, HostFacts, Missing, Unknown
-from runbook.facts.containers import RunningContainers
+from runbook.facts.containers import AllContainers, RunningContainers
 from runbook.facts.fact import AnyFact, FactAnswer
 from runbook.facts.files import (
     DirectoryEntries,
@@ -154,7 +154,7 @@ class ModelHost:
                 return path
             case IsShellScript():
                 return True
-            case WrongLabel() | RunningContainers():
+            case WrongLabel() | RunningContainers() | AllContainers():
                 return None
             case Unit(name):
                 return self.units.get(name.removesuffix(".service"))

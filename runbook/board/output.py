@@ -33,8 +33,10 @@ def tail(hosts: Hosts, host: str, task: str, stream: Stream) -> str:
 
     def read(facts: HostFacts) -> str | None:
         (work_dir,) = directories(hosts.site, SLAVE, "work_dir").on(facts)
-        run = f"{glob.escape(work_dir)}/slaves/*/frameworks/*/executors/{glob.escape(task)}/runs/latest"
+        # In a container, the link `runs/latest` has a path of that container.
+        run = f"{glob.escape(work_dir)}/slaves/*/frameworks/*/executors/{glob.escape(task)}/runs/*"
         files = [file for file in matching_files(facts, f"{run}/{stream}") if file.kind == "file"]
+        files.sort(key=lambda file: file.modified)
         end = facts.value(LogEnd(files[-1].path, BYTES)) if files else None
         return None if end is None else "".join(f"{line}\n" for line in end.lines)
 

@@ -1,16 +1,21 @@
-"""Find a daemon that runs in a Docker container, and what starts that container.
+"""Find a daemon that runs in a Docker container.
 
-Sources: Mesos' `docker/docker.cpp` (the variables of a task's container); Docker's 'Start containers automatically'.
+Sources: Mesos' `docker/docker.cpp` (the variables of a task's container).
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from runbook.facts.containers import ContainerDetails, running_containers
+from runbook.facts.containers import ContainerDetails, RunningContainers, running_containers
 from runbook.facts.daemons import SANDBOX, is_daemon
+from runbook.facts.docker import docker_daemon
+from runbook.facts.fact import Found, Unknown
+from runbook.facts.files import DirectoryEntries
 from runbook.facts.host import HostFacts
 from runbook.facts.processes import Process, ProcessDetails, Processes
+
+_STORED = DirectoryEntries("/var/lib/docker/containers")
 
 
 @dataclass(frozen=True)
@@ -22,7 +27,14 @@ class ContainedProcess:
 
     def inside(self, path: str) -> str:
         """Return the path by which the host reads an absolute path of the container, while the process runs."""
-        return f"/proc/{self.process.pid}/root{path}"
+        return self.process.inside(path)
+
+
+def may_have_containers(host: HostFacts) -> bool:
+    """Return False if Docker is absent, or is stopped and has never stored a container. Raises FactUnknown."""
+    if isinstance(listed := host[RunningContainers()], Unknown):
+        return docker_daemon(host) is not None or bool(host.value(_STORED))
+    return isinstance(listed, Found)
 
 
 def contained_processes(host: HostFacts, names: str, word: str = ".*") -> list[ContainedProcess]:
@@ -34,7 +46,7 @@ def contained_processes(host: HostFacts, names: str, word: str = ".*") -> list[C
     table = host.need(Processes())
     named = host.existing(map(Process, table.named(names)))
     candidates = [process for process in named if process.in_container and is_daemon(process, names, word)]
-    if not candidates:
+    if not candidates or not may_have_containers(host):
         return []
     found = []
     for container in host.existing((running_containers(host) or {}).values()):

@@ -104,6 +104,11 @@ class ContainerDetails:
         return {mount["Destination"]: mount["Source"] for mount in mounts if mount.get("Source")}
 
     @property
+    def restart_policy(self) -> str:
+        """The name of its restart policy."""
+        return str(self.inspected["HostConfig"]["RestartPolicy"]["Name"] or "no")
+
+    @property
     def has_host_network(self) -> bool:
         """Whether it shares the network of the host."""
         return bool((self.inspected.get("HostConfig") or {}).get("NetworkMode") == "host")

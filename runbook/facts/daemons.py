@@ -15,6 +15,14 @@ from runbook.facts.units import NO_UNIT, Unit
 SANDBOX = "MESOS_SANDBOX"
 """A variable that Mesos gives to every task, and to its container."""
 
+DAEMON_PROCESSES = {
+    "zookeeper": ("java", ".*QuorumPeerMain"),
+    "mesos-master": ("mesos-master", ".*"),
+    "mesos-slave": ("mesos-(slave|agent)", ".*"),
+    "marathon": ("java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"),
+}
+"""`names` and `word` of `daemon_processes`, by the usual name of the daemon's unit."""
+
 
 def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[ProcessDetails]:
     """Return the host's own processes whose name matches `names`, and one of whose arguments matches `word`.

@@ -149,6 +149,10 @@ class ProcessDetails(HostProcess):
             raise FactUnknown(_PROC, f"/proc/{self.pid}/environ is not readable")
         return self.variables
 
+    def inside(self, path: str) -> str:
+        """Return the path by which the host reads what the process sees at an absolute path."""
+        return f"/proc/{self.pid}/root{path}"
+
     @property
     def is_shell(self) -> bool:
         """Whether it is a shell, or a program that only changes the user."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.contained import ContainedProcess, contained_processes
-from runbook.facts.daemons import daemon_processes
+from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
 from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, DockerInfo
 from runbook.facts.files import FileText, PathStatus
 from runbook.facts.packages import InstalledPackage
@@ -19,14 +19,7 @@ from runbook.remote.engine.step import Change
 MESOS, MARATHON, DOCKER = ("mesos-master", "mesos-slave"), ("marathon",), ("docker",)
 """The units of each package."""
 
-_PROCESSES = {
-    "zookeeper": ("java", ".*QuorumPeerMain"),
-    "mesos-master": ("mesos-master", ".*"),
-    "mesos-slave": ("mesos-(slave|agent)", ".*"),
-    "marathon": ("java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"),
-    "docker": (DAEMON_NAMES, DAEMON_WORD),
-}
-"""The name of each unit's daemon, and one of its arguments."""
+_PROCESSES = {**DAEMON_PROCESSES, "docker": (DAEMON_NAMES, DAEMON_WORD)}
 _NUMBERS = r"\d+\.\d+\.\d+"
 
 

@@ -14,9 +14,9 @@ from rehearsal.layouts import Layout
 
 PROCESSES = {
     "zookeeper": "^[^ ]*java .*QuorumPeerMain",
-    "master": "^([^ ]*python3 -I )?/usr/sbin/mesos-master",
+    "master": "^([^ ]*python3 -I )?(/usr/sbin/)?mesos-master",
     "marathon": "^[^ ]*(python3 -I [^ ]*/marathon |java .*marathon)",
-    "slave": "^([^ ]*python3 -I )?/usr/sbin/mesos-slave",
+    "slave": "^([^ ]*python3 -I )?(/usr/sbin/)?mesos-slave",
     "docker": "^/usr/s?bin/docker(d| daemon)",
     "registry": "^registry serve",
 }
@@ -25,9 +25,9 @@ PROCESSES = {
 FILES = r"""
 find /etc /opt/marathon /opt/zookeeper* /usr/lib/systemd -xdev -type f -printf '%p %s %T@\n' 2>/dev/null | sort
 """
-ROWS = """
+SQL = """
 container=$(docker ps --format '{{.ID}} {{.Ports}}' | awk '/:31306->/ { print $1 }')
-docker exec -i "$container" sh -c 'read -r word; MYSQL_PWD=$word mysql -N -u clerk shop -e "SELECT * FROM orders"'"""
+docker exec -i "$container" sh -c 'read -r word; MYSQL_PWD=$word mysql -N -u clerk shop -e "STATEMENT"'"""
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class Inspector:
                 pids[f"{node.name} {daemon}"] = pid
                 values = self._inherited(node, pid) | self._settings(node, daemon, pid)
                 settings |= {f"{node.name} {daemon} {name}": value for name, value in values.items()}
-        return Inventory(files, pids, settings, self._tasks(), self._rows(), self._images())
+        return Inventory(files, pids, settings, self._tasks(), self.execute("SELECT * FROM orders"), self._images())
 
     def _daemons(self, node: Node) -> list[str]:
         daemons = ["slave", "docker"]
@@ -85,7 +85,8 @@ class Inspector:
         arguments = self._proc(node, pid, "cmdline")
         match daemon:
             case "zookeeper":
-                configuration = self.ask(node, f"cat {arguments.splitlines()[-1]}; echo conf | nc localhost 2181")
+                root = f"/proc/{pid}/root" if self.layout.name == "containers" else ""
+                configuration = self.ask(node, f"cat {root}{arguments.splitlines()[-1]}; echo conf | nc localhost 2181")
                 options = dict.fromkeys(re.findall(r"(?m)^-[XD].*", arguments), True)
                 return options | dict(re.findall(r"(?m)^(?!\w+Size)([\w.]+)=(.*)", configuration))
             case "master":
@@ -114,9 +115,12 @@ class Inspector:
                     tasks.setdefault(task["id"].partition(".")[0], set()).add(task["id"])
         return tasks
 
-    def _rows(self) -> list[str]:
+    def execute(self, statement: str) -> list[str]:
+        """Run a statement in the database `shop`, and return its rows."""
         password = self.lab.directory.mysql_password.read_text().strip()
-        return self.ask(self.lab.node("node2"), f"{ROWS} <<'END'\n{password}\nEND").splitlines()
+        return self.ask(
+            self.lab.node("node2"), f"{SQL.replace('STATEMENT', statement)} <<'END'\n{password}\nEND"
+        ).splitlines()
 
     def _images(self) -> dict[str, str]:
         node, images = self.lab.node(self.layout.registry), {}

@@ -30,12 +30,13 @@ from runbook.site import Site
 
 pytestmark = pytest.mark.operations
 
-FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3", "debian": "node1"}
+FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3", "debian": "node1", "containers": "node2"}
 """The node whose address `adopt` is given."""
 
 taken_over = pytest.mark.layouts("ansible", "puppet", "chef")
 """With RPM and systemd on every node, all chapters apply."""
 on_debian = pytest.mark.layouts("debian")
+in_containers = pytest.mark.layouts("containers")
 
 COMMON_VALUES = {
     "mesos.cluster": "shop",
@@ -91,6 +92,15 @@ VALUES = {
         "docker.package": "docker.io",
         "registry.data_dir": "/var/lib/docker-registry",
     },
+    "containers": {
+        "zookeeper.data_dir": "/srv/zookeeper",
+        "mesos.version": "0.28.0",
+        "mesos.master.work_dir": "/srv/mesos/master",
+        "mesos.master.log_dir": "/srv/mesos/log",
+        "mesos.slave.work_dir": "/srv/mesos/slave",
+        "marathon.version": "1.1.1",
+        "registry.data_dir": "/srv/registry",
+    },
 }
 START_FILES = {
     "ansible": {"etc/default/mesos-slave", "opt/zookeeper-3.4.12/conf/zookeeper-env.sh", "etc/docker/daemon.json"},
@@ -102,6 +112,7 @@ START_FILES = {
     },
     "chef": {"etc/mesos-chef/mesos-slave", "opt/marathon/wrapper", "etc/systemd/system/docker.service"},
     "debian": {"etc/default/docker", "etc/default/marathon", "etc/zookeeper/conf/environment", "etc/init.d/zookeeper"},
+    "containers": {"etc/docker/daemon.json"},
 }
 """Files of node1 with settings that are nowhere else."""
 
@@ -386,3 +397,78 @@ def test_a_slave_with_systemd_is_drained_and_returns(workstation: Workstation, i
     for operation in ("drain_slaves", "return_slaves"):
         workstation.record(operation, "operate", operation, "shop.yml", "-p", "hosts=node1", "--mode", "apply", "--yes")
     assert len(inspector.inventory().tasks["shop_web"]) == 3
+
+
+# Containers: all daemons but Docker run in one
+
+DAEMONS = {"zookeeper", "mesos-master", "mesos-slave", "marathon"}
+
+
+@pytest.mark.usefixtures("backup")
+@in_containers
+def test_the_backup_has_the_definitions_of_the_containers(workstation: Workstation) -> None:
+    workstation.run("backup", "extract", "store", "--part", "configuration", "--to", "definitions")
+    saved = json.loads((workstation.directory / "definitions/node2.containers.json").read_text())
+    assert saved.keys() == DAEMONS
+    assert "MESOS_QUORUM=2" in saved["mesos-master"]["container"]["Config"]["Env"]
+    assert "initLimit=10" in saved["zookeeper"]["files"]["/conf/zoo.cfg"]
+    assert saved["zookeeper"]["files"]["/data/myid"] == "2\n"
+
+
+@in_containers
+def test_collect_has_the_logs_of_the_containers_but_not_their_variables(workstation: Workstation) -> None:
+    words = "operate", "collect", "shop.yml", "-p", "hosts=node1", "-p", "source_seconds=120"
+    files = workstation.record("collect", *words) / "collect/node1"
+    assert set(re.findall(r"(?m)^==> (\S+) <==\n\d{4}-", (files / "daemon-logs.txt").read_text())) == DAEMONS
+    assert '"MESOS_QUORUM=***"' in (files / "daemon-containers.json").read_text()
+    assert "dataLogDir=/datalog" in (files / "configuration.txt").read_text()
+
+
+@in_containers
+def test_the_daily_check_names_the_container_that_would_stay_down(workstation: Workstation, lab: Lab, ask: Ask) -> None:
+    ask(lab.node("node3"), "docker update --restart no marathon")
+    output = workstation.operate("reboot", "operate", "cluster_check", "shop.yml")
+    ask(lab.node("node3"), "docker update --restart always marathon")
+    assert re.findall(r"(node\d): a reboot would leave (\w+)", output) == [("node3", "Marathon")]
+
+
+@in_containers
+def test_a_plan_offers_nothing_for_the_daemons(workstation: Workstation) -> None:
+    record = workstation.record("offers", "rollout", "shop.yml", "--chapters", "1-4", statuses=(1,))
+    assert Journal.of(record).steps() == {}
+    assert "marathon runs in the container marathon" in (record / "journal.jsonl").read_text()
+
+
+@pytest.mark.usefixtures("backup")
+@in_containers
+def test_whatever_would_stop_a_container_is_refused(
+    workstation: Workstation, before: Inventory, inspector: Inspector, lab: Lab, ask: Ask
+) -> None:
+    node = lab.node("node1")
+    scale = f"curl -fsS -X PUT -H 'Content-Type: application/json' http://{node.address}:8080/v2/apps/idle -d"
+    ask(node, f"""{scale} '{{"cmd": "true", "instances": 0}}'""")  # the znodes now differ from the backup
+    refusals = {
+        "rollout": ("rollout", "shop.yml"),
+        "docker": ("rollout", workstation.edited("docker", "docker", settings={"debug": True}), "--chapters", "5"),
+        "drain": ("operate", "drain_slaves", "shop.yml", "-p", "hosts=node1"),
+        "drill": ("operate", "failover_drill", "shop.yml"),
+        "znodes": ("restore", "shop.yml", "--from", "store", "--only", "znodes"),
+    }
+    for name, words in refusals.items():
+        record = workstation.record(f"refused-{name}", *words, "--mode", "apply", "--yes", statuses=(1,))
+        assert "runs in the container" in (record / "journal.jsonl").read_text()
+    assert inspector.inventory() == before
+
+
+@pytest.mark.usefixtures("backup")
+@in_containers
+def test_data_and_apps_are_restored(
+    workstation: Workstation, before: Inventory, inspector: Inspector, lab: Lab, ask: Ask
+) -> None:
+    node = lab.node("node1")
+    ask(node, f"curl -fsS -X DELETE http://{node.address}:8080/v2/apps/shop/worker")
+    inspector.execute("DELETE FROM orders")
+    workstation.record("restore", "restore", "shop.yml", "--from", "store", "--mode", "apply", "--yes")
+    now = inspector.inventory()
+    assert (now.rows, now.images, now.pids) == (before.rows, before.images, before.pids)
+    assert len(now.tasks["shop_worker"]) == 3

@@ -30,6 +30,7 @@ from saved_software import write_demanding_package, write_software
 import runbook
 from runbook.chapter import Chapter
 from runbook.facts import Fact
+from runbook.facts.containers import ContainerDetails
 from runbook.facts.host import FactBatch
 from runbook.facts.packages import ProvidedVersions, Providers
 from runbook.facts.processes import ProcessDetails
@@ -65,6 +66,7 @@ from runbook.remote.ssh.uploads import placing
 from runbook.rollout import anchors
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import connection_file
+from runbook.services.common.daemon.containers import DaemonContainer
 from runbook.services.common.daemon.fitting import RefusedSettings
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import OwnUnit
@@ -530,6 +532,9 @@ def collected() -> dict[str, str]:
     made["frame"] = compose(pieces, MARKER, f"RUNBOOK_BACKUP=/x\n{exclusive_prologue(5)}")
     member = ProcessDetails(7, arguments=("java", "-cp", "zookeeper.jar"), program="/usr/bin/java")
     made["scratch ZooKeeper"] = scratch_zookeeper.server_script(site(), member, 20000)
+    mounts = [{"Destination": "/conf", "Source": "/etc/zk", "RW": False}]
+    contained = DaemonContainer("zookeeper", "zk", ContainerDetails({"Image": ID, "Mounts": mounts}), member)
+    made["scratch ZooKeeper in a container"] = scratch_zookeeper.container_script(contained, 20000)
     made["input of a script"] = KEEP_INPUT + TAKE_INPUT
     with patch("runbook.steps.images.archived", return_value={"a:1": ID, "b:1": ID}):
         image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)

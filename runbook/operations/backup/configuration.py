@@ -124,6 +124,8 @@ class ConfigurationPart(RestorablePart):
         def save_host(host: HostParameters) -> None:
             files = start_files(self.hosts, host)
             writer.add(_entry(host), checked(self._archive(host, files.paths), f"the configuration of {host.name}"))
+            if files.containers:
+                writer.add_json(_containers_entry(host), files.containers)
             unknown.extend(f"{daemon} on {host.name}" for daemon in files.unknown)
 
         lacks = _failures(save_host, hosts)
@@ -196,6 +198,8 @@ class ConfigurationPart(RestorablePart):
             elif wanted != present:
                 steps.append(_step(path, wanted, present))
                 differences.append(_difference(host, path, wanted, present))
+        if _containers_entry(host) in backup.manifest.entries:
+            notes.append("containers of daemons are left alone; `runbook backup extract` writes their definitions")
         added = (path for path in sorted(current.keys() - saved) if _is_below(path, known))
         if kept := [str(path) for path in added if current[path].kind != "directory"]:
             notes.append(f"files that are not in the backup are kept: {first(kept, 20)}")
@@ -226,6 +230,10 @@ def _is_below(path: PurePosixPath, roots: Iterable[str]) -> bool:
 
 def _entry(host: HostParameters) -> str:
     return f"configuration/{host.name}.tar"
+
+
+def _containers_entry(host: HostParameters) -> str:
+    return f"configuration/{host.name}.containers.json"
 
 
 def _item(host: str) -> str:

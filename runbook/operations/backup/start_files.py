@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import posixpath
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
 
-from runbook.facts import HostFacts
+from runbook.facts import FactUnknown, HostFacts
+from runbook.operations.backup.definitions import definition, mounted_settings
 from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.named_files import NamedFiles
 from runbook.services.docker import restart as docker
@@ -22,10 +26,11 @@ _KERNEL = ("/proc/", "/sys/")
 
 @dataclass(frozen=True)
 class StartFiles:
-    """`unknown`: the daemons that could not be read."""
+    """`unknown`: the daemons that could not be read. `containers`: the definition of each daemon's, by its program."""
 
     paths: tuple[str, ...] = ()
     unknown: tuple[str, ...] = ()
+    containers: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
 
 def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
@@ -33,7 +38,7 @@ def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
     job = f"/etc/init/{query.unit}"
     named = NamedFiles(host, query.programs)
     named.follow([f"{job}.conf", f"{job}.override", f"/etc/init.d/{query.unit}", f"/etc/default/{query.unit}"])
-    return {posixpath.normpath(path) for path in named.files if not path.startswith(_KERNEL)}
+    return {posixpath.normpath(path) for path in named.files}
 
 
 def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
@@ -49,15 +54,25 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     facts = hosts.reading(host.name)
     facts.load(fact for query in queries for fact in query.needed_facts)
     launches = [query.read(facts) for query in queries]
-    paths = {posixpath.normpath(path) for launch in launches for path in launch.files if not path.startswith(_KERNEL)}
+    paths = {posixpath.normpath(path) for launch in launches for path in launch.files}
     for query, launch in zip(queries, launches, strict=True):
         if not (launch.problem or launch.next_start):
             paths |= _of_other_init(facts, query)
     unknown = [launch.name for launch in launches if launch.problem]
+    definitions = {}
+    try:
+        for container in daemon_containers(hosts.site, facts, host.roles).values():
+            definitions[container.program] = definition(facts, container)
+            starters = NamedFiles(facts, ".*/docker")
+            starters.follow(container.starters(facts))
+            paths.update(mounted_settings(facts, container), starters.files)
+    except FactUnknown:
+        unknown.append("the containers")
+    paths = {path for path in paths if not path.startswith(_KERNEL)}
     if "registry" in host.roles:
         registry = RegistrySettings.ask(hosts)
         if registry.unknown:
             unknown.append("the registry")
         elif (mount := registry.mount_of(registry.file)) and mount.source:
             paths.add(posixpath.normpath(f"{mount.source}/{posixpath.relpath(registry.file, mount.destination)}"))
-    return StartFiles(tuple(sorted(paths)), tuple(unknown))
+    return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions)

@@ -97,7 +97,10 @@ class ClusterCheck(Chapter):
         self.store(baseline.NAME, lambda: hosts.measured(numbers, now))
         judged = [item for name, host in numbers.items() for item in hosts.judge(name, host, limits, earlier, now)]
         judged += zookeeper.judge(ensemble, limits)
-        judged += zookeeper.after_reboot(self.site, self.hosts().having("zookeeper").examine(zookeeper.starts_at_boot))
+        on_host = self.hosts("zookeeper").only(
+            *(name for name in numbers if "zookeeper" not in numbers[name].containers)
+        )
+        judged += zookeeper.after_reboot(self.site, on_host.examine(zookeeper.starts_at_boot))
         judged += scheduling.judge(scheduler, limits, now)
         docker = {name: host.docker for name, host in numbers.items() if host.docker}
         judged += scheduling.versions(ensemble.versions(), scheduler, docker, inventory.installed(Component.MARATHON))

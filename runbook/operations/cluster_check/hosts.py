@@ -19,20 +19,23 @@ from runbook.facts.disks import Disk, DiskSpace, QuickUsage
 from runbook.facts.files import FileText, matching_files
 from runbook.facts.system import BOOT_ID, Clock, ProgramVersion
 from runbook.findings import Finding, Severity
+from runbook.operations.cluster_check import containers
 from runbook.operations.cluster_check.baseline import DAY, Baseline
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import skew, timed
+from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.overview.host_report import required_space
 from runbook.services.registry.steps import CERTIFICATE_FILE
-from runbook.site import HostParameters, Site
+from runbook.site import HostParameters, Role, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import size
 
 LOGS = "/var/log"
 
 _DOCKER = ProgramVersion("docker")
+_LOG_DIRECTORY = re.compile(f"(?!{LOGS}/).*/logs?(/.*)?")
 _KINDS = ("disk", "inodes")
 
 
@@ -42,6 +45,7 @@ class HostNumbers:
 
     logs: kB by directory, without those that took too long to measure. certificates: their content by path.
     docker: its version, if that is known. unread: a finding for each part that could not be read.
+    containers: those of the daemons. of_containers: the findings about them.
     """
 
     output: Output
@@ -52,6 +56,8 @@ class HostNumbers:
     certificates: dict[str, bytes] = field(default_factory=dict, repr=False)
     docker: str = ""
     unread: list[Finding] = field(default_factory=list)
+    containers: Mapping[Role, DaemonContainer] = field(default_factory=dict)
+    of_containers: list[Finding] = field(default_factory=list)
 
     def usage(self, kind: str) -> dict[str, tuple[int, int]]:
         """Return the used and the free kB (`disk`) or inodes of each filesystem, by its mount point."""
@@ -91,7 +97,13 @@ def read(site: Site, host: HostParameters, output: Output, facts: HostFacts) -> 
     with part("the time of the last boot"):
         numbers.uptime = facts.need(Clock()).uptime
         numbers.boot = facts.need(BOOT_ID).text.strip()
-    for path in paths:
+    with part("the containers of the daemons"):
+        numbers.containers = daemon_containers(site, facts, host.roles)
+        numbers.of_containers = list(containers.findings(facts, numbers.containers.values()))
+    mounts = [path for container in numbers.containers.values() for path in container.directories]
+    logs += map(QuickUsage, dict.fromkeys(path for path in mounts if _LOG_DIRECTORY.fullmatch(path)))
+    facts.load([*map(Disk, mounts), *logs])
+    for path in dict.fromkeys([*paths, *mounts]):
         with part(f"the disk of {path}"):
             numbers.disks.append(facts.need(Disk(path)))
     with part("the certificates"):
@@ -139,6 +151,7 @@ def judge(
         yield Finding(host, "the host does not answer over SSH", evidence, hint)
         return
     yield from numbers.unread
+    yield from numbers.of_containers
     yield from _disks(host, numbers, limits, baseline, time)
     yield from _clock(host, output, limits)
     yield from _logs(host, numbers, limits, baseline, time)

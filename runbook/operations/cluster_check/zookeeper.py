@@ -122,7 +122,7 @@ def after_reboot(site: Site, starts: Mapping[str, bool | Unknown]) -> Iterator[F
     """
     hint = "run chapter 1" if site.zookeeper.start_at_boot else "set zookeeper.start_at_boot: true, and run chapter 1"
     for host in site.having("zookeeper"):
-        answer = starts[host.name]
+        answer = starts.get(host.name)
         if answer is False:
             evidence = "no enabled unit or init script, rc.local or crontab starts it"
             yield Finding(host.name, "a reboot would leave ZooKeeper down", evidence, hint, Severity.WARNING)

@@ -18,7 +18,7 @@ from runbook.findings import Finding, Findings
 from runbook.operations.collect import findings, gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import masked
-from runbook.operations.collect.sources import log_directories, sources, variables
+from runbook.operations.collect.sources import container_variables, containers_of, log_directories, sources, variables
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
@@ -136,6 +136,7 @@ class CollectDiagnostics(Chapter):
         settings = {
             **variables(self.site, host, extent.since, extent.until),
             **log_directories(self.hosts(), host),
+            **container_variables(containers_of(self.hosts(), host)),
         }
         script = gathering.script(sources(self.site, host), settings, extent.seconds, extent.most)
         deadline = extent.seconds + gathering.TRANSFER

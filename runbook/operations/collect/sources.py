@@ -7,7 +7,8 @@ not on the host prints nothing, and leaves no file.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.errors import RunbookError
@@ -15,6 +16,7 @@ from runbook.facts.docker import LEAVE_STOPPED
 from runbook.facts.logs import SYSTEM_LOGS
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.marathon.client import instance_url
 from runbook.services.mesos.client import master_url, slave_url
@@ -44,6 +46,7 @@ def variables(site: Site, host: HostParameters, since: int, until: int) -> Mappi
         "mesos_logs": site.mesos.master.log_dir,
         "program_logs": site.syslog.log_dir,
         "window": _WINDOW,
+        "daemons": "",
     }
 
 
@@ -62,6 +65,24 @@ def log_directories(hosts: Hosts, host: HostParameters) -> dict[str, str]:
         if path not in (hosts.site.mesos.master.log_dir, *paths.values()):
             paths[f"{ROLES[program]}_logs"] = path
     return paths
+
+
+def containers_of(hosts: Hosts, host: HostParameters) -> list[DaemonContainer]:
+    """Return the containers of a host's daemons; none if they cannot be read, like `log_directories`."""
+    try:
+        containers = daemon_containers(hosts.site, hosts.reading(host.name), host.roles)
+    except RunbookError:
+        return []
+    return [container for container in containers.values() if container.details]
+
+
+def container_variables(containers: Sequence[DaemonContainer]) -> dict[str, str]:
+    """Return the variables that are different for daemons in these containers."""
+    values = {"daemons": " ".join(f"{container.program}:{container.name}" for container in containers)}
+    for container in containers:
+        if container.zoo_cfg:
+            values["zookeeper_conf"] = posixpath.dirname(container.zoo_cfg)
+    return values
 
 
 # Prints the lines of a log between `begin` and `end` (MMDDhh:mm:ss in the host's time), with the lines without a time
@@ -167,6 +188,20 @@ docker ps -a --format '{{.Names}}' | head -n 50 | while read -r name; do
   timeout 5 docker logs --timestamps --tail 300 "$name" 2>&1
 done
 """
+# `daemons` has PROGRAM:CONTAINER for each daemon in a container. Docker 1.11 has no --until.
+_DAEMON_LOGS = r"""
+for daemon in $daemons; do
+  echo "==> ${daemon%%:*} <=="
+  limited docker logs --timestamps --since "$since" "${daemon#*:}" 2>&1 |
+    awk -v last="$(date -u -d "@$until" +%Y-%m-%dT%H:%M:%S)" 'substr($0, 1, 19) <= last || !/^[0-9]/' |
+    tail -c "$((most / 4))" | sed '1{/^[0-9]*-[0-9]*-[0-9]*T/!d;}'
+done
+"""
+_DAEMON_DEFINITIONS = r"""
+set --
+for daemon in $daemons; do set -- "$@" "${daemon#*:}"; done
+[ $# = 0 ] || docker inspect --type container "$@"
+"""
 
 # /dev/tcp is bash's own: CentOS 7 has neither nc nor telnet.
 _ZOOKEEPER = r"""
@@ -195,6 +230,8 @@ ALWAYS: tuple[HostSource, ...] = (
     HostSource("configuration.txt", _CONFIGURATION),
     HostSource("docker.txt", _IF_DOCKER + _DOCKER),
     HostSource("containers.txt", _IF_DOCKER + _CONTAINERS),
+    HostSource("daemon-logs.txt", _IF_DOCKER + _DAEMON_LOGS),
+    HostSource("daemon-containers.json", _IF_DOCKER + _DAEMON_DEFINITIONS),
     HostSource("zookeeper.txt", _ZOOKEEPER),
 )
 """The sources of every host."""

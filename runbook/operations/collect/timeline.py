@@ -94,6 +94,7 @@ LOGS = (
     "mesos-logs.txt",
     "zookeeper-logs.txt",
     "containers.txt",
+    "daemon-logs.txt",
 )
 """The files that are searched."""
 

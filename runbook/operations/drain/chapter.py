@@ -25,6 +25,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers
 from runbook.services.common.systems import require_systemd
 from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
@@ -43,6 +44,7 @@ __all__ = ["DRAIN", "INTERRUPT", "SIZES", "DrainSlaves", "ReturnSlaves", "SlaveO
 
 REGISTRATION = 60.0
 """Seconds to wait for a slave that is not active. After a failover of the masters it registers again within seconds."""
+_BY_HAND = "use Mesos' endpoints for maintenance, and stop and start the container by hand"
 
 
 class SlaveOperation(Operation):
@@ -277,6 +279,8 @@ class DrainSlaves(SlaveOperation):
         Raises GateRefused, ApplyFailed, CheckFailed, StepFailed and ServiceError; later hosts are then not changed.
         """
         require_systemd(self.on(self.arguments.hosts), "drain")
+        roles = tuple(PROGRAMS) if self.arguments.command else ("mesos_slave",)  # a command may reboot the host
+        refuse_containers(self.on(self.arguments.hosts), *roles, action="drain the host of", hint=_BY_HAND)
         # A resumed run does not repeat a command that succeeded.
         pending = [host for host in self.arguments.hosts if not self.stored(host.name)]
         for host in self.arguments.hosts:
@@ -345,6 +349,7 @@ class ReturnSlaves(SlaveOperation):
         Raises GateRefused, ApplyFailed, CheckFailed and ServiceError.
         """
         require_systemd(self.on(self.arguments.hosts), "return")
+        refuse_containers(self.on(self.arguments.hosts), "mesos_slave", action="start", hint=_BY_HAND)
         for host in self.arguments.hosts:
             self._return(host)
         return self.changes()

@@ -140,6 +140,8 @@ class FailoverDrill(Operation):
 
     def _scenario(self) -> Scenario:
         scenario = Scenario.of(self.site, self._drill, self._host, ClusterSnapshot.ask(self.site))
+        for host, roles in scenario.victims.items():
+            faults.require_units(self.hosts().only(host), roles)
         return scenario.with_tasks(DrainForecast.ask(self.site)) if scenario.hosts("mesos_slave") else scenario
 
     def _approved_scenario(self) -> Scenario:

@@ -10,6 +10,9 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.daemons import main_pid
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
@@ -17,6 +20,8 @@ from runbook.remote.results import StepResult
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.containers import PROGRAMS, own_processes, refuse_containers
+from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.steps import service
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
@@ -92,6 +97,24 @@ class InjectedFault:
 
 def _token(record: str) -> str:
     return quote(f"/run/runbook-drill-{record}")
+
+
+def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
+    """Raise StepFailed unless `frozen` finds the daemons of these roles: by their units, and ZooKeeper by its files."""
+    hint = "cause the fault by hand, for instance with `docker pause` or `kill -STOP`, and watch `runbook status`"
+    refuse_containers(hosts, *roles, action="freeze", hint=hint)
+
+    def is_beyond_reach(host: HostFacts, role: Role) -> bool:
+        if not own_processes(host, role):
+            return False  # the check of the cluster's health reports that
+        if role == "zookeeper":
+            return HostMember(hosts.site, host).process is None
+        return not main_pid(host, PROGRAMS[role])
+
+    found = hosts.examine(lambda host: [PROGRAMS[role] for role in roles if is_beyond_reach(host, role)])
+    for name, programs in found.items():
+        if isinstance(programs, list) and programs:
+            raise StepFailed(f"{name}: {', '.join(programs)} runs outside its unit, so no drill can freeze it", hint)
 
 
 def frozen(site: Site, roles: Sequence[Role]) -> InjectedFault:

@@ -23,6 +23,7 @@ from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.containers import BY_HAND, PROGRAMS, refuse_containers
 from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.systems import require_systemd
@@ -199,6 +200,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             return
         change = self._transition
         hosts = self.hosts().only(*({host for host, _, _ in change.actions()} - change.lost))
+        for role in PROGRAMS:
+            concerned = {host.name: host for host in (*change.alive(change.leaving(role)), *change.affected(role))}
+            refuse_containers(self.on(concerned.values()), role, action="change", hint=BY_HAND)
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
             self.check("the hosts answer, except the lost ones", lambda: _answering(hosts), deadline=0, required=True)

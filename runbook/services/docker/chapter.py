@@ -15,6 +15,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
+from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon import temporary
@@ -102,6 +103,10 @@ class DockerHosts(ChapterWithApps):
         Raises ApplyFailed, CheckFailed and GateRefused.
         """
         hosts, name = self.members.having("mesos_slave"), f"service {SLAVE} start"
+        for host, found in hosts.examine(lambda host: daemon_containers(self.site, host, ["mesos_slave"])).items():
+            if isinstance(found, dict) and found:
+                skipped(self.mode, host, name, f"{found['mesos_slave']}; the runbook leaves it as is")
+                hosts = hosts.only(*(other.name for other in hosts if other.name != host))
         if not hosts:
             return ApplyResult(name, self.mode, ())
         if self.mode is not Mode.PLAN:

@@ -19,6 +19,7 @@ from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, LONG_OPTIONS, UNIT, 
 from runbook.facts.files import PathStatus
 from runbook.facts.packages import ChangedFiles
 from runbook.remote.engine.step import Change
+from runbook.services.common.daemon.containers import running_daemons
 from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.flags import ACTIVATE, DROP
 from runbook.services.common.daemon.hiding import shown
@@ -101,6 +102,7 @@ class DockerRestart:
         """
         if change.after_crash:
             return self.settings.activated_by(change)
+        self.refuse_daemons()
         if obstacles := self.obstacles(given_up):
             place = self.launch.next_start.place if self.launch.next_start else "its unit"
             raise StepFailed(
@@ -111,6 +113,14 @@ class DockerRestart:
         if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
             return change.with_gate(ACTIVATE, f"the restart activates {_text(gained)}, which the runbook did not set")
         return change
+
+    def refuse_daemons(self) -> None:
+        """Raise StepFailed if a daemon of the cluster runs in a container, which a restart of Docker may end."""
+        if daemons := list(running_daemons(self.host)):
+            raise StepFailed(
+                f"Docker is neither restarted nor stopped: {'; '.join(map(str, daemons))}",
+                "do it by hand on one host at a time, each only while `runbook status` shows all daemons well",
+            )
 
     def obstacles(self, given_up: Callable[[str], bool] = lambda entry: False) -> list[str]:
         """Return what a restart must not do, but would. Raises StepFailed if the running Docker cannot be read."""

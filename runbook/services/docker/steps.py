@@ -108,6 +108,7 @@ class DockerPackage(Package):
     def _upgrade(self, change: Change, hop: Hop, name: str, host: HostFacts) -> Change:
         """Return the replacement of the installed package `name`, with its gates."""
         docker, workload = DockerRestart.of(host), Workload.of(host)
+        docker.refuse_daemons()
         driver, d_type = storage_driver(host)
         refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver, d_type=d_type))
         is_running = workload.docker_runs or docker.launch.process is not None
@@ -183,6 +184,7 @@ class DockerService(PackagedDaemon):
             summary = f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is"
             return Change(summary, kept=True)
         if {"restart", "stop"} & set(change.actions):
+            docker.refuse_daemons()
             foreseen = {SETTINGS} if WRITTEN in pending else set()
             is_rewritten = any(_is_setting(path) for path in pending - foreseen)
             ended = Workload.of(host).ended(docker.next_restores and not is_rewritten)

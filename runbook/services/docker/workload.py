@@ -151,9 +151,8 @@ class RunningContainer:
     @classmethod
     def of(cls, container: ContainerDetails) -> Self:
         """Describe an inspected container."""
-        policy = container.inspected["HostConfig"]["RestartPolicy"]["Name"] or "no"
         task, app = container.environment.get(TASK_ID, ""), container.environment.get(_APP_ID, "")
-        return cls(container.name, policy, container.inspected["Config"]["Image"], task, app)
+        return cls(container.name, container.restart_policy, container.inspected["Config"]["Image"], task, app)
 
     @classmethod
     def read(cls, line: str) -> Self:

@@ -25,6 +25,7 @@ from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
+from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.fitting import fitting
 from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.host_data import host_data
@@ -94,6 +95,9 @@ class MarathonChapter(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts that run Marathon."""
         return self.hosts("marathon").for_daemons()
+
+    def examine_site(self) -> None:
+        refuse_containers(self.members.selected(), "marathon")
 
     # 4.1
 

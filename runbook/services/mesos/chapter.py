@@ -25,6 +25,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
+from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.fitting import Fit, RefusedSettings, fitting
 from runbook.services.common.daemon.flags import Flags, OwnUnit
@@ -75,6 +76,9 @@ class MesosChapter(Chapter):
     def log_name(self) -> str:
         """The name under which the program logs: Apache's package runs the slave as mesos-agent."""
         return program_of(self.site, self.program)
+
+    def examine_site(self) -> None:
+        refuse_containers(self.members.selected(), steps.ROLES[self.program])
 
     def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""

@@ -250,6 +250,9 @@ def _disk(site: Site, report: HostReport) -> Finding:
 
 
 def _tools(site: Site, report: HostReport) -> Finding:
+    if containers := report.containers(site):
+        evidence = f"{'; '.join(map(str, containers.values()))}: the chapter of such a daemon is refused"
+        return report.problem("in containers", evidence, "name the chapters of the other daemons with --chapters")
     roles = report.host.roles
     required = dict.fromkeys((*TOOLS, *(tool for role in roles for tool in ROLES[role].tools)))
     missing = [tool for tool in required if not report.has(tool) and tool != "java"]
@@ -470,6 +473,9 @@ def _ports(site: Site, report: HostReport) -> Finding:
     free, own, takeovers = 0, 0, []
     conflicts: dict[str, str] = {}
     for role, field, port in _ports_of(site, report.host):
+        if role in report.containers(site):
+            own += 1
+            continue
         name = f"port {port} ({field})"
         owners = [process for process in processes if process.port == port]
         names = ROLES[role].process, *ROLES[role].other_processes

@@ -20,8 +20,9 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.probes import skew, timed
 from runbook.remote.ssh.routes import open_connection, through_ssh
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport
-from runbook.site import ROLES, HostParameters, Site
+from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.steps import daemons
 
 CONNECT_TIMEOUT = 2.0
@@ -70,6 +71,10 @@ class HostReport:
     def disks(self, site: Site) -> dict[str, DiskSpace]:
         """Return the file system of each directory that needs space. Raises FactUnknown."""
         return {path: self.facts.need(Disk(path)) for path in required_space(site, self.host)}
+
+    def containers(self, site: Site) -> dict[Role, DaemonContainer]:
+        """Return the containers of the host's daemons. Raises FactUnknown."""
+        return daemon_containers(site, self.facts, self.host.roles)
 
     @property
     def skew(self) -> float:

@@ -17,6 +17,7 @@ from runbook.remote.probes import timed
 from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
+from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.fitting import RefusedSettings
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
@@ -55,6 +56,7 @@ class ZooKeeper(Chapter):
         return self.hosts("zookeeper").for_daemons()
 
     def examine_site(self) -> None:
+        refuse_containers(self._members.selected(), "zookeeper")
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.

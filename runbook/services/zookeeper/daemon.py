@@ -14,6 +14,7 @@ from runbook.facts.processes import ProcessDetails
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.ssh.shell import quote
+from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
 from runbook.services.common.daemon.costs import with_costs
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.common.daemon.steps import activating
@@ -133,6 +134,8 @@ class ManagedMember(MemberService):
                 "stop it, and would start a second one",
                 f"correct zookeeper.pid_dir; or, if the file was lost: echo {pid} > {quote(self.pid_file)}",
             )
+        if member.process is None and (found := daemon_containers(self.site, member.host, ["zookeeper"])):
+            raise StepFailed(f"{found['zookeeper']}: the runbook neither stops it nor starts a second one", BY_HAND)
         differences = dict(super().compare(state, pending))
         if self.running and member.process and self._needs_own_unit(member, pending):
             differences["started by"] = (member.unit or "zkServer.sh", UNIT)

@@ -13,6 +13,7 @@ EXCEPTIONS = {
     "operations.backup.data.directory": "the stream of tar watches its own progress",
     "operations.backup.software.archives": "the stream of `docker save` checks that the tag has not moved",
     "operations.backup.software.packages": "the stream chooses among the files that it has just downloaded",
+    "operations.backup.znodes.scratch_zookeeper": "waits for the container that it has started",
     "operations.collect.sources": "saves the raw output of commands for people",
     "operations.drills.faults": "the fault and its undoing signal the processes of that moment",
     "remote.probes": "scripts that start or stop a daemon tell it from one in a container",

@@ -17,8 +17,9 @@ import pandas as pd
 from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
 
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
-from runbook.facts import Found, Unknown
+from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import FileText
+from runbook.facts.system import Platform
 from runbook.facts.units import Unit
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.znodes.scratch_zookeeper import scratch_zookeeper
@@ -36,6 +37,7 @@ from runbook.remote.diff import before_after
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence, listening
+from runbook.services.common.daemon.containers import daemon_containers, own_processes
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon
@@ -216,8 +218,14 @@ class MarathonZnodes(RestorablePart):
         # A new leader lists a slave and its tasks only when that slave has registered again.
         if unlisted := [host.name for host in self.site.having("mesos_slave") if host.name not in hosts.values()]:
             question += f", and any such task on {', '.join(unlisted)}, whose tasks the leading master does not know"
-        request = GateRequest(RESTORE_ZNODES, question, pd.DataFrame(killed, columns=["task", "host", "data"]))
         note = "the start of Marathon is blocked until this restore has succeeded; then start it with chapter 4"
+        if unblockable := self._unblockable():
+            note = "start Marathon by hand, and only after this restore has succeeded"
+            question += (
+                f". Nothing blocks its start on {', '.join(unblockable)}: if it starts there before the restore has "
+                "succeeded, as after a reboot, it may kill all tasks"
+            )
+        request = GateRequest(RESTORE_ZNODES, question, pd.DataFrame(killed, columns=["task", "host", "data"]))
         return RestorePlan(differences, (request,), (note,))
 
     def preconditions(self, backup: Backup, plan: RestorePlan) -> Sequence[Precondition]:
@@ -253,6 +261,16 @@ class MarathonZnodes(RestorablePart):
         hint = "run `systemctl stop marathon` on each of its hosts; tasks keep running"
         if running := [name for name, unit in units.items() if isinstance(unit, Found) and not unit.value.is_stopped]:
             return CheckOutcome(False, f"marathon is not stopped on {', '.join(running)}", hint=hint, final=True)
+        for name, process in self.hosts.having("marathon").examine(self._outside_unit).items():
+            if isinstance(process, Unknown):
+                text = f"the state on {name} is unknown: {process.cause}"
+                return CheckOutcome(False, text, hint="check the host, then restore again", final=True)
+            if process:
+                hint = (
+                    "stop it by hand on each of its hosts (`docker stop NAME`, or its unit or job); tasks keep "
+                    "running. Then restore again, and start it only after the restore has succeeded"
+                )
+                return CheckOutcome(False, f"{name}: {process}, which the runbook does not stop", hint=hint, final=True)
         with self._tree() as tree:
             members = [
                 data for name in ELECTIONS for data in read_children(tree.zookeeper, f"{tree.root}/{name}").values()
@@ -262,8 +280,27 @@ class MarathonZnodes(RestorablePart):
             return CheckOutcome(False, f"still in the election: {names}", hint="stop these instances")
         return CheckOutcome(True, f"stopped on {', '.join(units)}, and no instance is in the election")
 
+    def _outside_unit(self, host: HostFacts) -> str:
+        """Describe an instance that runs although its unit is stopped; empty if there is none."""
+        container = daemon_containers(self.site, host, ["marathon"]).get("marathon")
+        if container and container.process:
+            return str(container)
+        processes = own_processes(host, "marathon")
+        return f"marathon runs as process {processes[0].pid}" if processes else ""
+
+    def _unblockable(self) -> list[str]:
+        """Return the hosts on which no drop-in keeps Marathon from starting: it has a container, or no systemd."""
+
+        def is_unblockable(host: HostFacts) -> bool:
+            return not host.need(Platform()).has_systemd or bool(daemon_containers(self.site, host, ["marathon"]))
+
+        return [
+            name for name, answer in self.hosts.having("marathon").examine(is_unblockable).items() if answer is True
+        ]
+
     def restore(self, backup: Backup, plan: RestorePlan) -> None:
-        hosts = self.hosts.having("marathon")
+        unblockable = self._unblockable()
+        hosts = self.hosts.only(*(host.name for host in self.site.having("marathon") if host.name not in unblockable))
         if _replaces_state(plan):
             self._block(hosts)
             with self._tree() as tree:

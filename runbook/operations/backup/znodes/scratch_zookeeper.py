@@ -23,6 +23,7 @@ from runbook.remote.ssh import routes
 from runbook.remote.ssh.routed_kazoo import KazooClient
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import serving
+from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT, LOG, digests_of
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.member import HostMember
@@ -57,14 +58,62 @@ echo ready
 cat >/dev/null
 """
 
+# In a container of its own from the member's image: in that of the member it would count against its limit of memory.
+_CONTAINER = r"""
+listens() {{ ss -ltn | grep -q ':{port} '; }}
+! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}
+name=runbook-proof-{port}-$$
+trap 'docker rm -f -v "$name" >/dev/null 2>&1' EXIT
+trap 'exit 1' HUP INT PIPE TERM
+docker run -d --name "$name" --net host --user 0 --log-driver json-file -v /runbook-proof -w /runbook-proof {mounts} \
+  --entrypoint sh {image} -c 'for line in $1; do echo "$line"; done > scratch.cfg && shift && exec "$@"' sh \
+  'dataDir=/runbook-proof clientPort={port} clientPortAddress=127.0.0.1 tickTime=2000' \
+  {java} -Dzookeeper.admin.enableServer=false -Dzookeeper.forceSync=no \
+  org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null || exit 1
+until listens; do
+  [ "$(docker inspect -f '{{{{.State.Running}}}}' "$name")" = true ] || {{ docker logs --tail 5 "$name" >&2; exit 1; }}
+  sleep 0.2
+done
+echo ready
+cat >/dev/null
+"""
+
 
 def server_script(site: Site, member: ProcessDetails, port: int) -> str:
     """Return the sh text that runs the server until its standard input ends (`streams.serving`)."""
+    java = _java(member.program.removesuffix(" (deleted)"), member)
+    return process.functions(site) + _SERVER.format(owner=quote(member.user), java=java, port=port)
+
+
+def container_script(member: DaemonContainer, port: int) -> str:
+    """Like `server_script`, for a member that runs in a container. Only its read-only mounts are shared."""
+    assert member.details is not None
+    assert member.process is not None
+    shared = {
+        inner: outer for inner, outer in member.details.mounts.items() if outer not in member.details.writable_paths
+    }
+    mounts = " ".join(f"-v {quote(f'{outer}:{inner}:ro')}" for inner, outer in shared.items())
+    java = _java(member.process.arguments[0], member.process)
+    return _CONTAINER.format(port=port, mounts=mounts, image=quote(member.details.image_id), java=java)
+
+
+def _java(program: str, member: ProcessDetails) -> str:
     classes = [value for option, value in pairwise(member.arguments) if option in ("-cp", "-classpath")]
     limits = [word for word in member.arguments if word.startswith("-Djute.maxbuffer=")]
-    words = [member.program.removesuffix(" (deleted)"), "-cp", classes[-1] if classes else "", *limits[-1:]]
-    java = " ".join(map(quote, words))
-    return process.functions(site) + _SERVER.format(owner=quote(member.user), java=java, port=port)
+    class_path = classes[-1] if classes else (member.variables or {}).get("CLASSPATH", "")
+    return " ".join(map(quote, [program, "-cp", class_path, *limits[-1:]]))
+
+
+def _script(hosts: Hosts, host: HostParameters, port: int) -> str:
+    facts = hosts.reading(host.name)
+    if members := HostMember(hosts.site, facts).candidates:
+        return server_script(hosts.site, members[0], port)
+    container = daemon_containers(hosts.site, facts, ["zookeeper"]).get("zookeeper")
+    if container is None:
+        raise StepFailed(f"{host.name}: its member of ZooKeeper does not run", "start it (section 1.2)")
+    if container.process is None:
+        raise StepFailed(f"{host.name}: {container}", "start it")
+    return container_script(container, port)
 
 
 @contextmanager
@@ -73,12 +122,9 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
 
     The session has the site's digests. Raises HostUnreachable, StepFailed and ServiceError.
     """
-    members = HostMember(hosts.site, hosts.reading(host.name)).candidates
-    if not members:
-        raise StepFailed(f"{host.name}: its member of ZooKeeper does not run", "start it (section 1.2)")
     port, label = random.choice(PORTS), "a scratch ZooKeeper"
     connect = partial(routes.open_on_loopback, host, port)
-    with serving(hosts.session(host.name), server_script(hosts.site, members[0], port), label):
+    with serving(hosts.session(host.name), _script(hosts, host, port), label):
         if not poll(partial(_serves, host, port), seconds=START):
             raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
         identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}

@@ -20,9 +20,12 @@ class DaemonDirectories:
     expected: Mapping[str, str]
 
     def of(self, flags: Flags) -> tuple[str, ...]:
-        """Return the directories of a daemon with these flags. Raises StepFailed if they are unknown."""
+        """Return a daemon's directories, as paths of its host. Raises StepFailed if they are unknown."""
         unset = {**self.expected, **self.source.implied}
-        return tuple((flags.value(name) or unset[name]).rstrip("/") for name in self.expected)
+        paths = [(flags.value(name) or unset[name]).rstrip("/") for name in self.expected]
+        if (process := flags.launch.process) is None:
+            return tuple(paths)
+        return tuple(process.host_path(path) or f"/proc/{process.pid}/root{path}" for path in paths)
 
     def on(self, host: HostFacts) -> tuple[str, ...]:
         """Return the directories of the daemon on a host. Raises StepFailed if they are unknown."""

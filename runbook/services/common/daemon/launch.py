@@ -182,7 +182,7 @@ class LaunchQuery:
         host.load(self.needed_facts)
         search = ProcessSearch(host, self.unit, self.names, self.word)
         running = search.process(pid)
-        if self.names and (running is None or running.in_container or search.is_wrapper(running)):
+        if self.names and (running is None or running.in_container or (not pid and search.is_wrapper(running))):
             for contained in contained_processes(host, self.names, self.word):
                 if pid in (0, contained.process.pid):
                     return self._in_container(contained)

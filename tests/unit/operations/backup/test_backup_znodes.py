@@ -19,18 +19,15 @@ import pytest
 import zookeeper_daemon
 from fake_marathon import parameters
 from fleet import Fleet
-from given_facts import Printed, files_shown, on_hosts, unit_shown
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
-from model_host import ModelHost
+from model_host import ModelHost, on_models
 from test_backup import FORMAT_1
 from test_backup_apps import saved
 
 from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
-from runbook.facts.files import FileText
-from runbook.facts.units import Unit
 from runbook.operations.backup.part import Difference, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.znodes import part as znodes
@@ -82,15 +79,15 @@ def unit(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """Marathon's unit on its only host."""
     unit = SimpleNamespace(state="inactive", is_blocked=False)
 
-    def outputs(host: str) -> dict[type, Printed]:
-        drop_in = "[Unit]" if unit.is_blocked else None
-        return {Unit: unit_shown(unit.state), FileText: files_shown({restore_guard.DROP_IN: drop_in})}
+    def model(name: str) -> ModelHost:
+        host = ModelHost().unit("marathon", active=unit.state)
+        return host.write(restore_guard.DROP_IN, "[Unit]") if unit.is_blocked else host
 
     def apply(hosts: Hosts, steps: list[object], name: str) -> None:
         assert len(hosts) == 1
         unit.is_blocked = steps == [restore_guard.BlockStartForRestore()]
 
-    on_hosts(monkeypatch, outputs)
+    on_models(monkeypatch, model)
     monkeypatch.setattr(Hosts, "apply", apply)
     return unit
 

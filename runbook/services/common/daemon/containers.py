@@ -1,0 +1,201 @@
+"""The daemons of the cluster that run in Docker containers. The runbook reads and saves them, and changes none.
+
+Sources: Docker's 'Start containers automatically'; the official image of ZooKeeper; mesosphere/docker-containers.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+
+from runbook.errors import StepFailed
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts.contained import contained_processes, may_have_containers
+from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
+from runbook.facts.daemons import DAEMON_PROCESSES, SANDBOX, daemon_processes
+from runbook.facts.docker import UNIT as DOCKER
+from runbook.facts.files import FileText, FileTree, HostFile, PathStatus, text_of
+from runbook.facts.processes import ProcessDetails
+from runbook.facts.units import Unit
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.site import Role, Site
+
+PROGRAMS: Mapping[Role, str] = {
+    "zookeeper": "zookeeper",
+    "mesos_master": "mesos-master",
+    "mesos_slave": "mesos-slave",
+    "marathon": "marathon",
+}
+"""The roles whose daemon may run in a container, each with the usual name of its unit."""
+_IMAGES: Mapping[Role, str] = {
+    **PROGRAMS,
+    "zookeeper": r"([\w-]*-)?(zookeeper|exhibitor)",
+    "mesos_slave": "mesos-(slave|agent)",
+}
+"""Matches the name of each daemon's image or container."""
+
+BY_HAND = "change it with the tool that runs the container, one host at a time"
+_LEAVE_OUT = f"{BY_HAND}; for the other daemons, leave this one out with --chapters or --hosts"
+
+_UNITS, _JOBS, _RC_LOCAL = FileTree("/etc/systemd/system"), FileTree("/etc/init"), FileText("/etc/rc.local")
+_STARTS = re.compile(r"\bdocker\s+(?:container\s+)?(?:run|start)\b.*|\bdocker[- ]compose\b.*")
+_SYSTEM_PATH = re.compile(r"/(sys|proc|dev|run|var/run|cgroup)(/.*)?")
+
+
+@dataclass(frozen=True)
+class DaemonContainer:
+    """The container of a daemon. Without `process` it is stopped. Without `details` only its unit is left (`--rm`)."""
+
+    role: Role
+    name: str
+    details: ContainerDetails | None = field(default=None, repr=False)
+    process: ProcessDetails | None = field(default=None, repr=False)
+
+    @property
+    def program(self) -> str:
+        """The usual name of the daemon's unit and program."""
+        return PROGRAMS[self.role]
+
+    def __str__(self) -> str:
+        if self.process is None:
+            return f"{self.program} has the stopped container {self.name}"
+        return f"{self.program} runs in the container {self.name}"
+
+    @property
+    def directories(self) -> tuple[str, ...]:
+        """The mounts and volumes on the host's disks to which it may write."""
+        paths = self.details.writable_paths if self.details else ()
+        return tuple(path for path in paths if not _SYSTEM_PATH.fullmatch(path))
+
+    @property
+    def zoo_cfg(self) -> str | None:
+        """The path by which the host reads the zoo.cfg of a running ZooKeeper, which is its last argument."""
+        if self.role != "zookeeper" or self.process is None:
+            return None
+        path = posixpath.join(self.process.directory or "/", self.process.arguments[-1])
+        return self.process.inside(posixpath.normpath(path))
+
+    def zookeeper_setting(self, host: HostFacts, name: str) -> str | None:
+        """Return a value in `zoo_cfg`; None if it has none. Raises FactUnknown."""
+        text = text_of(host, self.zoo_cfg) if self.zoo_cfg else None
+        values = re.findall(rf"(?m)^\s*{name}\s*=\s*(\S+)", text or "")
+        return values[-1] if values else None
+
+    def starters(self, host: HostFacts) -> list[str]:
+        """Return the enabled units, jobs of Upstart and rc.local that start the container. Raises FactUnknown."""
+        labels = (self.details.inspected["Config"].get("Labels") or {}) if self.details else {}
+        pattern = rf"[\s=]{re.escape(self.name)}(\s|$)|{_image_pattern(self.role)}"
+        if "com.docker.compose.project" in labels:
+            pattern += "|docker[- ]compose"
+        return [file.path for file, command in _docker_commands(host) if re.search(pattern, command)]
+
+    def starts_at_boot(self, host: HostFacts) -> bool:
+        """Return whether its restart policy or a starter brings it back after a reboot. Raises FactUnknown."""
+        docker = host.value(Unit(DOCKER))
+        policy = self.details.restart_policy if self.details else "no"
+        if policy in ("always", "unless-stopped") and (docker is None or docker.enablement != "disabled"):
+            return True
+        return bool(self.starters(host))
+
+
+def own_processes(host: HostFacts, role: Role) -> list[ProcessDetails]:
+    """Return the daemons of a role that run on the host itself. Raises FactUnknown."""
+    return daemon_processes(host, *DAEMON_PROCESSES[PROGRAMS[role]])
+
+
+def running_daemons(host: HostFacts, roles: Iterable[Role] = tuple(PROGRAMS)) -> Iterator[DaemonContainer]:
+    """Yield the containers that run the program of a role, unless the host runs it itself. Raises FactUnknown."""
+    for role in roles:
+        if not own_processes(host, role):
+            for found in contained_processes(host, *DAEMON_PROCESSES[PROGRAMS[role]]):
+                yield DaemonContainer(role, found.container.name, found.container, found.process)
+
+
+def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dict[Role, DaemonContainer]:
+    """Return the container of each of these roles whose daemon has one on the host. Raises FactUnknown.
+
+    A stopped container counts only if the daemon is not installed on the host itself.
+    """
+    containers = {}
+    for role in (role for role in roles if role in PROGRAMS):
+        if own_processes(host, role):
+            continue
+        running = (container for container in running_daemons(host, [role]) if _serves(site, host, container))
+        container = next(running, None)
+        if container is None and not _is_installed(site, host, role):
+            container = _stopped(host, role)
+        if container is not None:
+            containers[role] = container
+    return containers
+
+
+def refuse_containers(
+    hosts: Hosts, *roles: Role, action: str = "install, change or verify", hint: str = _LEAVE_OUT
+) -> None:
+    """Raise StepFailed if one of these hosts has one of its `roles` in a container, or in apply mode, may have.
+
+    Hosts that do not answer are left to the caller's steps.
+    """
+    own = {host.name: [role for role in roles if role in host.roles] for host in hosts}
+    causes = []
+    for name, found in hosts.examine(lambda host: daemon_containers(hosts.site, host, own[host.name])).items():
+        if not isinstance(found, Unknown):
+            causes += [f"{name}: {container}" for container in found.values()]
+        elif hosts.mode is Mode.APPLY and isinstance(found.error, FactUnknown):
+            message = f"{name}: could not determine whether a container has the daemon: {found}"
+            raise StepFailed(message, found.error.hint)
+    if causes:
+        message = f"{'; '.join(causes)}. The runbook does not {action} a daemon in a container"
+        raise StepFailed(message, hint)
+
+
+def _serves(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
+    """Return False for a ZooKeeper at another port than the site's: other software brings its own."""
+    if container.role != "zookeeper" or container.details is None:
+        return True
+    port = site.zookeeper.client_port
+    if not container.details.has_host_network:
+        return port in container.details.published_ports
+    return container.zookeeper_setting(host, "clientPort") in (None, str(port))
+
+
+def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
+    if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")):
+        return True
+    unit = host.value(Unit(PROGRAMS[role]))
+    return unit is not None and unit.load == "loaded" and not _STARTS.search(unit.properties.get("ExecStart", ""))
+
+
+def _stopped(host: HostFacts, role: Role) -> DaemonContainer | None:
+    if not may_have_containers(host):
+        return None
+    listed = host.value(AllContainers()) or ()
+    image = _image_pattern(role)
+    similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
+    for details in host.existing(InspectedContainer(row.id) for row in similar):
+        is_down = not details.is_running or details.inspected["State"].get("Restarting")
+        if is_down and details.is_reachable and SANDBOX not in details.environment:
+            return DaemonContainer(role, details.name, details)
+    for file, command in _docker_commands(host):
+        if re.search(image, command) and file.path != _RC_LOCAL.path:
+            return DaemonContainer(role, f"of {file.name}")
+    return None
+
+
+def _image_pattern(role: Role) -> str:
+    return rf"\s(\S+/)?({_IMAGES[role]})([:@]\S+)?(\s|$)"
+
+
+def _docker_commands(host: HostFacts) -> Iterator[tuple[HostFile, str]]:
+    """Yield each command that starts a container at boot, with its file."""
+    host.load([_UNITS, _JOBS, _RC_LOCAL])
+    units = [file for file in host.value(_UNITS) or () if fnmatchcase(file.path, "*.wants/*.service")]
+    for file in (*units, *(host.value(_JOBS) or ()), *host.existing([_RC_LOCAL])):
+        if file.kind == "file" and file.content is not None:
+            text = re.sub(r"(?m)^\s*#.*", "", file.text).replace("\\\n", " ")
+            text = text.replace("%n", file.name).replace("%p", file.name.removesuffix(".service"))
+            yield from ((file, command) for command in _STARTS.findall(text))
