@@ -45,6 +45,12 @@ WITH_JAVA = ModelHost().write("/usr/bin/java", "", mode=0o755)
 Load = Callable[..., Site]
 
 
+@pytest.fixture(autouse=True)
+def without_daemons(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep the steps from finding the daemons of this machine, such as those of a lab."""
+    monkeypatch.setattr("runbook.steps.installing.unpackaged", lambda host, units: None)
+
+
 @pytest.fixture
 def load(tmp_path: Path) -> Load:
     write_software(tmp_path / "software", "mysql:5.7.13", "shop:latest", "192.0.2.1:8600/pushed:1")
