@@ -249,7 +249,7 @@ def test_a_backup_has_the_rows_images_and_settings(
 @pytest.mark.usefixtures("backup")
 def test_the_backup_is_proved(workstation: Workstation) -> None:
     record = workstation.record("proof", "backup", "verify", "store", "--restore", "shop.yml")
-    assert {check["verdict"] for check in Journal.of(record).having("check")} == {"holds"}
+    assert [check["holds"] for check in Journal.of(record).having("check")] == [True, True]
 
 
 @pytest.mark.usefixtures("backup")
