@@ -22,7 +22,8 @@ from runbook.services.marathon import temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import app_id, app_of
 from runbook.services.marathon.deployments import DeployedApp
-from runbook.services.marathon.tables import Task, placed_tasks
+from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.tables import placed_tasks
 from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.versions.order import review_route
@@ -224,11 +225,11 @@ class DockerHosts(ChapterWithApps):
         tags = (images[key].tag for key in sorted(images, key=lambda key: key == self.site.mysql.image))
         return next((tag for tag in tags if temporary.can_run_clock(slaves.only(host.name), tag)), None)
 
-    def _tasks(self) -> list[Task]:
+    def _tasks(self) -> list[MarathonTask]:
         """Return the app's tasks. Raises ServiceError if Marathon does not answer."""
-        return placed_tasks(self.site, self._name) if self._has_marathon else []
+        return list(map(MarathonTask.of, placed_tasks(self.site, self._name))) if self._has_marathon else []
 
-    def _tasks_if_known(self) -> list[Task] | None:
+    def _tasks_if_known(self) -> list[MarathonTask] | None:
         """Return the app's tasks, or None if Marathon does not answer; in apply mode its error is raised."""
         try:
             return self._tasks()
@@ -239,8 +240,8 @@ class DockerHosts(ChapterWithApps):
     def _containers(self) -> list[client.ContainerRecord]:
         return client.container_records(self.members.examine(client.containers_on))
 
-    def _last_lines(self, tasks: list[Task]) -> dict[client.ContainerRecord, str]:
-        ids = {task["id"] for task in tasks}
+    def _last_lines(self, tasks: list[MarathonTask]) -> dict[client.ContainerRecord, str]:
+        ids = {task.id for task in tasks}
         return client.last_lines(self.members, [container for container in self._containers() if container.task in ids])
 
     def _check_app(self, name: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:

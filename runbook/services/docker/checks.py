@@ -28,7 +28,6 @@ from runbook.services.docker.workload import AWAITED, FORGET, Awaited
 from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonTask
-from runbook.services.marathon.tables import Task, task_state
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
@@ -194,15 +193,15 @@ def _still_awaited(
 # the containers of an app
 
 
-def in_containers(instances: int, tasks: Sequence[Task], containers: Sequence[ContainerRecord]) -> CheckOutcome:
+def in_containers(instances: int, tasks: Sequence[MarathonTask], containers: Sequence[ContainerRecord]) -> CheckOutcome:
     """Check that an app has `instances` running `tasks` (`placed_tasks`), each in a container on the task's host."""
     found = {(container.task, container.host) for container in containers}
-    lost = [task for task in tasks if (task["id"], task["host"]) not in found]
-    up = sum(task_state(task) in ("running", "healthy") for task in tasks if task not in lost)
-    text = f"{up} of {instances} run in containers, on {plural(len({task['host'] for task in tasks}), 'host')}"
+    lost = [task for task in tasks if (task.id, task.host) not in found]
+    up = sum(task.state in ("running", "healthy") for task in tasks if task not in lost)
+    text = f"{up} of {instances} run in containers, on {plural(len({task.host for task in tasks}), 'host')}"
     if lost:
-        text += "; no container of " + ", ".join(f"{task['id']} on {task['host']}" for task in lost)
-    rows = [(task["id"], task["host"], task_state(task), "✗ none" if task in lost else "✓") for task in tasks]
+        text += "; no container of " + ", ".join(f"{task.id} on {task.host}" for task in lost)
+    rows = [(task.id, task.host, task.state, "✗ none" if task in lost else "✓") for task in tasks]
     table = pd.DataFrame(rows, columns=["task", "host", "state", "container"])
     hint = "rerun the cell that deploys the app, or see the findings below"
     return CheckOutcome(up == instances == len(tasks), text, table, hint, evaluated=bool(tasks))

@@ -25,7 +25,7 @@ from runbook.services.docker.client import (
     problems,
 )
 from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
-from runbook.services.marathon.tables import Task, task_state
+from runbook.services.marathon.model import MarathonTask
 from runbook.site import HostParameters, ImageParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import archived_id, by_tag_only, familiar
@@ -138,21 +138,21 @@ def _image_state(needed: ImageParameters | None, tag: str, image_id: str, digest
     return "✗ differs from its archive"
 
 
-def containers_table(hosts: Hosts, tasks: Sequence[Task] | None) -> Table:
+def containers_table(hosts: Hosts, tasks: Sequence[MarathonTask] | None) -> Table:
     """Show `docker ps` of each host, compared with Marathon's `tasks` (None if Marathon does not answer).
 
     Tasks without a container and hosts that do not answer have rows of their own.
     """
     answers = hosts.examine(containers_on)
     containers = container_records(answers)
-    states = None if tasks is None else {task["id"]: task_state(task) for task in tasks}
+    states = None if tasks is None else {task.id: task.state for task in tasks}
     frame = containers_frame([container._replace(id=container.id[:12]) for container in containers])
     frame.insert(1, "state", [_container_state(container.name, container.task, states) for container in containers])
     rows, found = frame.to_dict("records"), {container.task for container in containers}
     for task in tasks or ():
-        if task["id"] not in found:
-            state = f"✗ no container of this task ({task_state(task)})"
-            rows.append({"host": task["host"], "state": state, "task": task["id"]})
+        if task.id not in found:
+            state = f"✗ no container of this task ({task.state})"
+            rows.append({"host": task.host, "state": state, "task": task.id})
     rows += [{"host": host, "state": _problem(reason)} for host, reason in problems(answers).items()]
     shown = blank_missing(pd.DataFrame(rows, columns=frame.columns))
     return Table(shown, "docker ps", states=("state",), literal=("command",))

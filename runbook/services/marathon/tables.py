@@ -41,7 +41,7 @@ TASKS: Schema = {
     "task": "string",
     "host": "string",
     "ports": "string",
-    "state": "string",  # by `task_state`
+    "state": "string",  # `MarathonTask.state`
     "started": TIME,
 }
 
@@ -113,11 +113,6 @@ def named_tasks(tasks: Iterable[Task], site: Site) -> pd.DataFrame:
 def task_place(task: MarathonTask, names: Mapping[str, str]) -> str:
     """Return `host:port` of a task, with all its ports; `names` maps the addresses of hosts to their names."""
     return f"{names.get(task.host, task.host)}:{', '.join(map(str, task.ports))}"
-
-
-def task_state(task: Task) -> str:
-    """Return `MarathonTask.state` of a task."""
-    return MarathonTask.of(task).state
 
 
 def _failure(failure: Mapping[str, Any] | None) -> str | None:

@@ -10,6 +10,7 @@ from registry_site import site
 
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks, in_containers, print_time
 from runbook.services.docker.client import ContainerRecord, DaemonState, RunningContainer
+from runbook.services.marathon.model import MarathonTask
 
 NODE2 = site().hosts[1]
 REGISTRY = RunningContainer("registry", "always", "registry:2.3.0")
@@ -89,9 +90,9 @@ def test_only_running_docker_tasks_count() -> None:
 
 # the containers of an app
 
-APP: list[dict[str, Any]] = [
-    {"id": "app.1", "host": "node1", "startedAt": "2026"},
-    {"id": "app.2", "host": "node2", "startedAt": "2026", "healthCheckResults": [{"alive": True}]},
+APP = [
+    MarathonTask("app.1", "/app", "node1", "S1", state="running"),
+    MarathonTask("app.2", "/app", "node2", "S2", state="healthy"),
 ]
 CONTAINERS = [
     ContainerRecord("node1", "mesos-S1.1", "aaa", task="app.1"),
@@ -108,7 +109,7 @@ def test_app_runs_if_every_task_has_its_container() -> None:
         "1 of 2 run in containers, on 2 hosts; no container of app.2 on node2",
     )
     assert not in_containers(3, APP, CONTAINERS).holds
-    assert not in_containers(2, [task | {"startedAt": None} for task in APP], CONTAINERS).holds
+    assert not in_containers(2, [replace(task, state="staging") for task in APP], CONTAINERS).holds
     assert not in_containers(2, APP[:0], CONTAINERS).evaluated
 
 

@@ -20,6 +20,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.docker import tables
 from runbook.services.docker.client import EngineInfo
 from runbook.services.docker.tables import image_rows, read_unit
+from runbook.services.marathon.model import MarathonTask
 from runbook.steps.units import PackagedUnit
 
 UNREACHABLE = Unknown("node1 is down", HostUnreachable("node1 is down"))
@@ -144,7 +145,7 @@ def test_containers_are_compared_with_marathons_tasks(
     monkeypatch: pytest.MonkeyPatch, tasks: list[str] | None, states: list[str]
 ) -> None:
     on_hosts(monkeypatch, lambda host: with_a_task() if host == "node1" else Unknown("no"))
-    listed = None if tasks is None else [{"id": task, "host": "node1", "startedAt": "2026"} for task in tasks]
+    listed = None if tasks is None else [MarathonTask(task, "/app", "node1", "S1", state="running") for task in tasks]
     table = tables.containers_table(Hosts.of(mesos_site()).only("node1", "node2"), listed).frame
     assert list(table["state"]) == states
     assert list(table["id"][:2]) == ["a3cef6d428a5", "3591de1ab93a"]
