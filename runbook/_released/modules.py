@@ -46,7 +46,7 @@ _PACKAGES = {
         "znodes=part scratch_zookeeper znode_pipeline=pipeline znode_summary=summary znode_tree=tree"
     ),
     "runbook.services.common.daemon": (
-        "daemon=steps addresses configured daemon_drift=drift directories fitting flag_directory flags launch "
+        "daemon=steps addresses configured daemon_drift=drift directories fitting=writing flag_directory flags launch "
         "protection spellings start_script znodes"
     ),
     "runbook.services.common.http": "http=client routed_pools",
@@ -64,7 +64,10 @@ def _moved() -> dict[str, str]:
     return paths
 
 
-MODULES = _moved() | {"runbook.remote.read_ahead": "runbook._released.steps"}
+MODULES = _moved() | {
+    "runbook.remote.read_ahead": "runbook._released.steps",
+    "runbook.services.common.daemon.fitting": "runbook.services.common.daemon.writing",
+}
 """The present path of each old one. Where the old path is a package now, that package has the module's names."""
 
 

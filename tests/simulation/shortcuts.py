@@ -17,8 +17,9 @@ from runbook.remote.hosts import Hosts
 from runbook.rollout import outline
 from runbook.services.common import typed_table
 from runbook.services.common.daemon import addresses
-from runbook.services.mesos import steps as mesos
+from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.mesos.configuration import desired_master
 from runbook.services.zookeeper import config, running
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.checks import Ensemble
@@ -82,8 +83,8 @@ _FUNCTIONS = {
     **{
         function: _remembered(function, _identities)
         for function in (
-            *(mesos.drift, mesos.flag_directory, mesos.quorum, mesos.identity, mesos.master_settings),
-            *(mesos.slave_settings, zookeeper.identity, zookeeper.settings, config.server_lines),
+            *(mesos_flags.flag_source, desired_master),
+            *(zookeeper.identity, zookeeper.settings, config.server_lines),
             *(addresses.connection_file, addresses.ip_of),
         )
     },

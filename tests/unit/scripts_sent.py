@@ -24,6 +24,8 @@ from unittest.mock import patch
 
 import paramiko
 import pytest
+from daemon_settings import first_settings
+from daemon_settings import new as uninstalled
 from model_host import ModelHost
 from saved_software import write_demanding_package, write_software
 
@@ -67,10 +69,10 @@ from runbook.rollout import anchors
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.containers import DaemonContainer
-from runbook.services.common.daemon.fitting import RefusedSettings
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
+from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
@@ -190,15 +192,12 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield from zookeeper.with_unit(site, zookeeper.service(site))
     yield replace(zookeeper.service(site), running=False)
     yield from mesos_steps.install(site)
-    yield mesos_steps.quorum(site)
     yield SlavePackaging(site.mesos)
     yield OwnUnit(flag_source(mesos_steps.SLAVE))
     yield RefusedSettings("mesos-slave", "unknown", "")
-    yield from mesos_steps.master_settings(site)
     yield mesos_steps.master_service(site, "restart-master", "a master is away")
     for program in (mesos_steps.MASTER, mesos_steps.SLAVE):
-        yield mesos_steps.flag_directory(program)
-        yield from mesos_steps.drift(site, program)
+        yield from mesos_steps.drift(site, uninstalled(site, program))
         yield from mesos_steps.off(program, "it is gone")
     yield ResetSlaveMetadata("/var/lib/mesos", "1-S0", (Incompatibility("port", "1", "2"),), ("t",))
     yield EndSlaveTasks(("/var/lib/mesos",), "1-S0")
@@ -206,15 +205,13 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield restore_guard.BlockStartForRestore()
     yield restore_guard.AllowStartAfterRestore()
     yield marathon_steps.install(site)
-    yield from marathon_steps.drift(site)
     for host in site.hosts:
         yield from zookeeper.identity(site, host)
         yield from zookeeper.settings(site, host)
-        yield from mesos_steps.identity(site, host)
-        yield from mesos_steps.slave_settings(site, host, docker=True)
+        yield from first_settings(site, mesos_steps.MASTER, host)
+        yield from first_settings(site, mesos_steps.SLAVE, host)
         yield mesos_steps.slave_service(site, host)
-        yield from marathon_steps.settings(site, host)
-        yield marathon_steps.service(site, host)
+        yield from marathon_steps.start_steps(site, host, uninstalled(site, "marathon", host))
         yield from docker_steps.image_steps(site, host)
         yield from docker_steps.configured_service(site, host)
     yield docker_steps.DeclaredDockerSettings.of({"debug": True})

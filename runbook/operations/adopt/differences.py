@@ -6,7 +6,7 @@ The steps are planned in mode `verify`, which changes nothing.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 
 from runbook.errors import RunbookError
 from runbook.findings import Finding
@@ -15,7 +15,8 @@ from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import DIFFERING, Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connection_file
-from runbook.services.common.daemon.fitting import Fit, fitting
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.writing import steps_by_host
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import slaves
@@ -77,13 +78,9 @@ def _calls(
     def on(role: Role, steps: Steps) -> Callable[[], ApplyResult]:
         return lambda: having(role).apply(steps)
 
-    @cache
-    def fit(role: Role) -> Fit:
+    def daemons(role: Role, steps: Callable[[HostParameters, Flags], Sequence[Step]]) -> Callable[[], ApplyResult]:
         source = marathon.flag_source(site) if role == "marathon" else flag_source(MASTER, site)
-        return fitting(source, having(role))
-
-    def fitted(role: Role, steps: Callable[[HostParameters], Sequence[Step]]) -> Callable[[], ApplyResult]:
-        return on(role, lambda host: fit(role)(host, steps(host)))
+        return lambda: on(role, steps_by_host(source, having(role), steps))()
 
     def members() -> ApplyResult:
         ensemble = having("zookeeper")
@@ -106,25 +103,16 @@ def _calls(
     if compared("zookeeper"):
         yield "1.2", members
     yield "2.1", on("mesos_master", mesos.install(site))
-    yield "2.2.3", fitted("mesos_master", lambda host: [mesos.quorum(site)])
-    yield "2.2.4", fitted("mesos_master", lambda host: mesos.identity(site, host))
-    yield "2.2.5", fitted("mesos_master", lambda host: mesos.master_settings(site))
-    if compared("mesos_master"):
-        daemon = (*mesos.drift(site, MASTER), mesos.flag_directory(MASTER), mesos.master_service(site))
-        yield "2.2.6", fitted("mesos_master", lambda host: (*daemon, *mesos.without_slave(host)))
+    for section, names in mesos.SECTIONS.items():
+        yield section, daemons("mesos_master", partial(mesos.master_settings, site, names=names))
+    yield "2.2.6", daemons("mesos_master", partial(mesos.master_start, site))
     yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
     yield "3.1", on("mesos_slave", mesos.install(site))
     if compared("mesos_slave"):
         yield "3.2", lambda: slaves.roll_out(site, having("mesos_slave"))
     if compared("marathon"):
         yield "4.1", on("marathon", [marathon.install(site)])
-        yield (
-            "4.2",
-            fitted(
-                "marathon",
-                lambda host: (*marathon.settings(site, host), *marathon.drift(site), marathon.service(site, host)),
-            ),
-        )
+        yield "4.2", daemons("marathon", partial(marathon.start_steps, site))
     yield "5.1", on("docker", [docker.install(site), docker.service(site), *docker.drift(site)])
     if not site.registry_address:
         return

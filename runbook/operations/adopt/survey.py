@@ -131,13 +131,17 @@ class DaemonSurvey:
             return None
         if process := self.flags.launch.process:
             return process.environment.get(name)
-        variable = self.flags.upcoming_variables.get(name)
+        variable = self.flags.upcoming.get(self.flags.source.read_as_flag(name) or name)
         return variable.value if variable else None
 
     @property
     def foreign(self) -> tuple[str, ...]:
         """The names of the flags and variables that the parameters do not define."""
-        return tuple(dict.fromkeys(flag.name for flag in self.flags.foreign(frozenset()))) if self.flags else ()
+        return (
+            tuple(dict.fromkeys(flag.variable or flag.name for flag in self.flags.foreign(frozenset())))
+            if self.flags
+            else ()
+        )
 
 
 def _docker_process(host: HostFacts) -> DaemonProcess | None:

@@ -28,6 +28,7 @@ from runbook.remote.ssh.streams import read_stream
 from runbook.secrets import SECRET_WORDS
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.docker import steps as docker
+from runbook.services.marathon import packagings
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.restore_guard import DROP_IN
 from runbook.services.mysql.steps import DIRECTORY as PASSWORDS
@@ -62,7 +63,7 @@ def known_paths(site: Site) -> tuple[str, ...]:
     return (
         *(f"{directory}/{name}" for directory in ("/etc", "/etc/default") for name in (*_MESOS, "marathon")),
         *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in _UNITS for suffix in ("", ".d")),
-        *(site.zookeeper.conf_dir, _myid(site), marathon.ENVIRONMENT, marathon.OPTIONS),
+        *(site.zookeeper.conf_dir, _myid(site), marathon.ENVIRONMENT, packagings.OPTIONS),
         *("/etc/docker", "/etc/default/docker", *(path for path in docker.PATHS if "sysconfig" in path)),
         *(REGISTRY_FILES, PASSWORDS, site.syslog.config, rotation_path(site)),
     )

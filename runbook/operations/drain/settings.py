@@ -7,7 +7,7 @@ from collections.abc import Collection
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.flags import Flags, FlagSource
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.steps import ROLES
@@ -16,7 +16,7 @@ from runbook.site import HostParameters
 
 def survive_restart(hosts: Hosts, host: HostParameters, roles: Collection[str]) -> Precondition:
     """Return the claim that the master, slave and Marathon among `roles` lose no setting when they start again."""
-    sources = [flag_source(program, hosts.site) for program, role in ROLES.items() if role in roles]
+    sources: list[FlagSource] = [flag_source(program, hosts.site) for program, role in ROLES.items() if role in roles]
     sources += [marathon.flag_source(hosts.site)] if "marathon" in roles else []
 
     def probe() -> CheckOutcome:

@@ -108,7 +108,7 @@ class _MesosRules(_Rules):
 class _MasterRules(_MesosRules):
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
         if step.running:
-            return JudgedStep(step, mesos.master_service(self.site, hosts=self.hosts))
+            return JudgedStep(step, mesos.master_service(self.site, hosts=self.hosts, host=host))
         return JudgedStep(step, _service(mesos.without_master(_without_roles(host), self.site), MASTER))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:

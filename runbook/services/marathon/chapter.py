@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -26,8 +25,8 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.fitting import fitting
-from runbook.services.common.daemon.flags import OwnUnit
+from runbook.services.common.daemon.flags import Flags, OwnUnit
+from runbook.services.common.daemon.writing import steps_by_host
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
@@ -167,17 +166,16 @@ class MarathonChapter(ChapterWithApps):
             display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0, required=True))
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
-        source = steps.flag_source(self.site)
-        fit = fitting(source, self.members, {"mesos_master": mesos_flags(MASTER, self.site)})
-        first = [OwnUnit(source)] if upgrade else []
+        def by_host(start: Callable[[HostParameters, Flags], Sequence[Step]]) -> Callable[..., Sequence[Step]]:
+            masters = mesos_flags(MASTER, self.site)
+            return steps_by_host(steps.flag_source(self.site), self.members, start, {"mesos_master": masters})
+
         awaiting = awaiting_mesos(self.members)
         if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
             # Not as a rolling change: while one of them is left, no restarted instance may find a leader.
-            self.members.only(*stalled).apply(
-                lambda host: fit(host, self._start_steps(host)), name="restart stalled instances"
-            )
+            self.members.only(*stalled).apply(by_host(self._start_steps), name="restart stalled instances")
         return self.members.rolling(
-            lambda host: fit(host, [*first, *self._start_steps(host, upgrade, host.name in awaiting)]),
+            by_host(lambda host, flags: self._start_steps(host, flags, upgrade, host.name in awaiting)),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             before=self._may_start,
             until=lambda host: self._instances().is_back(host.name),
@@ -380,11 +378,13 @@ class MarathonChapter(ChapterWithApps):
             return CheckOutcome(False, text, hint="apply section 4.1 to all instances", final=bool(instances.leader))
         return CheckOutcome(True, "it is a standby, or the last instance")
 
-    def _start_steps(self, host: HostParameters, upgrade: bool = False, awaits_mesos: bool = False) -> Sequence[Step]:
+    def _start_steps(
+        self, host: HostParameters, flags: Flags, upgrade: bool = False, awaits_mesos: bool = False
+    ) -> Sequence[Step]:
         # a plan must foresee the files and the start of a package that is not installed yet
         planned = (self._package(),) if upgrade or self.mode is Mode.PLAN else ()
-        service = replace(steps.service(self.site, host, self.members), awaits_mesos=awaits_mesos)
-        return *planned, *steps.settings(self.site, host), *steps.drift(self.site), service
+        start = steps.start_steps(self.site, host, flags, self.members, awaits_mesos=awaits_mesos)
+        return *([OwnUnit(flags.source)] if upgrade else []), *planned, *start
 
     def _deploy(self, app: App) -> ApplyResult:
         is_hello = app["id"] == app_id(HELLO) and app_chapters.is_demonstration(HELLO, app)

@@ -30,6 +30,7 @@ from runbook.remote.ssh.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.daemon.writing import declared_settings
 from runbook.services.common.http.client import Endpoint, Timeouts, join_failures
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon import stalls
@@ -38,7 +39,7 @@ from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import NEW_FRAMEWORK_ID, explain_app, slaves_of
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.restore_guard import UNFINISHED as UNFINISHED
-from runbook.services.marathon.steps import place_of
+from runbook.services.marathon.steps import flag_source, place_of
 from runbook.services.mesos.checks import masters_of
 from runbook.services.mesos.election import address_of
 from runbook.services.mesos.host_names import host_names
@@ -339,7 +340,7 @@ def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
         ("http_config", "http_port"): site.marathon.http_port,
     }
     current = {(section, name): (info.get(section) or {}).get(name) for section, name in desired}
-    return [
+    differences = [
         f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()
         if current[section, name] is not None and without_digest(str(current[section, name])) != str(value)
@@ -347,6 +348,16 @@ def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
             same_machines(host, name, str(current[section, name]), str(value)) for host in site.having("marathon")
         )
     ]
+    declared = [declared_settings(flag_source(site), site, host) for host in site.having("marathon")]
+    for key, value in (item for section, _ in desired for item in (info.get(section) or {}).items()):
+        name, text = key.removesuffix("_ms"), str(value).lower() if isinstance(value, bool) else str(value)
+        expected = [setting.value for settings in declared if (setting := settings.get(name))]
+        # Any instance may lead. A list is printed in another form than its flag.
+        if expected and len(expected) == len(declared) and text not in expected and not isinstance(value, list | dict):
+            differences.append(
+                f"--{name} is {'not set' if value is None else mask(text)}, expected {mask(expected[0])}"
+            )
+    return differences
 
 
 @dataclass(frozen=True)

@@ -1,20 +1,14 @@
 """The steps that configure a host as an instance of Marathon (document 4.1 and 4.2).
 
-The package reads flags from two places. Every file below /etc/marathon/conf whose name does not begin with a dot
-becomes `--NAME CONTENT` (`?NAME` becomes `--NAME`), and every variable `MARATHON_NAME` becomes `--name VALUE`. Marathon
-exits if a flag is unknown or is given in both places.
+The document writes three files in /etc/marathon/conf, but does not set `LIBPROCESS_IP`, the address to which the
+masters send their answers. Without this variable, Marathon announces the address to which the host's own name resolves.
+On many hosts that is the loopback address, and the framework is never registered.
 
-The document writes three of these files, but does not set `LIBPROCESS_IP`, the address to which the masters send their
-answers. Without this variable, Marathon announces the address to which the host's own name resolves. On many hosts that
-is the loopback address, and the framework is never registered.
-
-Sources: Marathon's bin/marathon-framework; its 'Command Line Flags', from 1.1 to 1.4 (the packages from 1.5 on do not
-read the directory).
+Source: Marathon's 'Command Line Flags'.
 """
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -34,20 +28,24 @@ from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.common.daemon.flags import Flags, FlagSource, ForeignFlags
+from runbook.services.common.daemon.flag_source import Edit
+from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.common.daemon.protection import AsksForCredentials, UrlVariables, url_file, with_digest
+from runbook.services.common.daemon.settings import DesiredSettings
+from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.common.daemon.steps import ConfiguredDaemon
+from runbook.services.common.daemon.writing import declared_settings, edits_for, own_settings, write
 from runbook.services.common.daemon.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.common.deployments import before_interruption
-from runbook.services.marathon import restore_guard, stalls
+from runbook.services.common.versions import version_numbers
+from runbook.services.marathon import packagings, restore_guard, stalls
 from runbook.services.marathon.apps import minor_version
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage
 from runbook.site import HostParameters, Site
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.site.schema import ArtifactParameters
-from runbook.steps import Absent, Directory, File, Lines, Rpm
-from runbook.steps.files import shell_variables
+from runbook.steps import Directory, Rpm
 from runbook.steps.services import starts
 from runbook.steps.units import PackagedUnit
 
@@ -57,14 +55,12 @@ CONF = "/etc/marathon/conf"
 DEFAULTS = "/etc/default/marathon"
 ENVIRONMENT = "/etc/sysconfig/marathon"
 """The unit's EnvironmentFile up to 1.4, which is optional."""
-OPTIONS = "/usr/share/marathon/conf/application.ini"
-"""From 1.5 on, the start script adds the words in this file to the command line (sbt-native-packager)."""
 PORT = 8080
 """Marathon's default port."""
 _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
-_WRITTEN = frozenset({"master", "zk", "hostname", "http_port"})
-"""The flags that the runbook writes."""
+_COMMAND_VARIABLES = (1, 3, 7)
+"""The first version whose start script passes the flags on in variables."""
 _NAMES, _WORD = "java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"
 """The name of Marathon's process, and one of its arguments."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
@@ -100,34 +96,46 @@ def needs_no_file(site: Site, host: HostFacts) -> bool:
     return has_other_packages or package.value.version == site.marathon.version
 
 
-def settings(site: Site, host: HostParameters) -> tuple[Step, ...]:
-    """Return the steps that write the flags of 4.2, and the address at which the masters reach the framework.
+def desired(site: Site, host: HostParameters) -> DesiredSettings:
+    """Return the flags of 4.2, and the address at which the masters reach the framework.
 
-    Packages from 1.5 on read variables only. They run Marathon as a separate user, which would also run the tasks if
-    `mesos_user` were not set to root. That flag is left alone if `allowed_flags` has it.
+    Packages from 1.5 on run Marathon as a separate user, which would also run the tasks if `mesos_user` were not set
+    to root. That flag is left alone if `allowed_flags` has it.
     """
     marathon = site.marathon
-    libprocess = {"LIBPROCESS_IP": ip_of(host), "LIBPROCESS_PORT": str(marathon.libprocess_port or "")}
-    urls = {
+    flags: dict[str, str | None] = {
         "master": with_digest(site.mesos_zk, site.mesos.zk_digest),
         "zk": with_digest(site.marathon_zk, marathon.zk_digest),
+        "hostname": host.address,
+        "http_port": None if marathon.http_port == PORT and reads_directory(site) else str(marathon.http_port),
     }
-    if not reads_directory(site):
-        flags = urls | {"hostname": host.address, "http_port": str(marathon.http_port)}
-        if {"mesos_user", "MARATHON_MESOS_USER"}.isdisjoint(marathon.allowed_flags):
-            flags["mesos_user"] = "root"
-        variables = {f"MARATHON_{name.upper()}": shlex.quote(value) for name, value in flags.items()}
-        digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
-        return (UrlVariables(DEFAULTS, shell_variables(DEFAULTS, variables | libprocess).lines, digests),)
-    port = f"{CONF}/http_port"
+    if not reads_directory(site) and {"mesos_user", "MARATHON_MESOS_USER"}.isdisjoint(marathon.allowed_flags):
+        flags["mesos_user"] = "root"
+    port = str(marathon.libprocess_port or "") or None
+    return own_settings({**flags, "LIBPROCESS_IP": ip_of(host), "LIBPROCESS_PORT": port})
+
+
+def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]:
+    """Return the steps that make edits. The last one fails if the directory would keep Marathon from starting."""
+    source, urls = flag_source(site), [edit for edit in edits if edit.name in _DIGESTS and not edit.variable]
+    digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
+    files = [url_file(edit.path, edit.value or "", _DIGESTS[edit.name]) for edit in urls]
     return (
-        Directory(CONF),
-        *(url_file(f"{CONF}/{name}", url, _DIGESTS[name]) for name, url in urls.items()),
-        File(f"{CONF}/hostname", f"{host.address}\n"),
-        Absent(port) if marathon.http_port == PORT else File(port, f"{marathon.http_port}\n"),
-        shell_variables(DEFAULTS, libprocess),
-        FlagDirectory(flag_source(site), known=FLAGS, written=_WRITTEN),
+        *write(edits, flags, [Directory(CONF), *files, UrlVariables(DEFAULTS, (), digests)]),
+        *([FlagDirectory(source, source.options)] if source.directory and flags.uses_script else []),
     )
+
+
+def start_steps(
+    site: Site, host: HostParameters, flags: Flags, hosts: Hosts | None = None, *, awaits_mesos: bool = False
+) -> tuple[Step, ...]:
+    """Return the steps of 4.2: the settings, the reports of drift, and the daemon.
+
+    Raises StepFailed if the settings cannot be put in force.
+    """
+    edits = edits_for({**desired(site, host), **flags.declared}, flags)
+    daemon = replace(service(site, host, hosts, edits), awaits_mesos=awaits_mesos)
+    return *written(site, edits, flags), *drift(site, flags), daemon
 
 
 def reads_directory(site: Site) -> bool:
@@ -140,47 +148,44 @@ def place_of(flag: str, version: str) -> str:
     return f"{CONF}/{flag}" if minor_version(version) < _VARIABLES_ONLY else f"MARATHON_{flag.upper()} in {DEFAULTS}"
 
 
-def flag_source(site: Site) -> FlagSource:
-    """Return the places from which Marathon gets its flags.
-
-    Up to 1.4 the start script reads the variables, from 1.5 on the program itself. From 1.3.7 to 1.4 the script passes
-    all flags on in variables (bin/marathon-framework, `cmd_to_env`; Main.scala, `EnvPrefix`).
-    """
-    directory = reads_directory(site)
-    own = {"LIBPROCESS_IP", "LIBPROCESS_PORT"}
-    if not directory:
-        own |= {f"MARATHON_{name}" for name in ("MASTER", "ZK", "HOSTNAME", "HTTP_PORT", "MESOS_USER")}
-    return FlagSource(
+def flag_source(site: Site) -> packagings.MarathonPackaging:
+    """Return the packaging of the version in the parameters."""
+    version = version_numbers(site.marathon.version)
+    own = {"master", "zk", "hostname", "http_port", "LIBPROCESS_IP", "LIBPROCESS_PORT"}
+    kind: type[packagings.MarathonPackaging] = packagings.MarathonDirectory
+    if not reads_directory(site):
+        kind = packagings.MarathonVariables
+        own |= {"mesos_user"}.difference(*(site.declared(host, "marathon") for host in site.hosts))
+    elif version >= _COMMAND_VARIABLES:
+        kind = packagings.MarathonCommandVariables
+    return kind(
+        role="marathon",
         unit=PROGRAM,
-        directory=CONF if directory else "",
-        defaults=(ENVIRONMENT, DEFAULTS) if directory else (DEFAULTS,),
-        prefix="MARATHON_",
-        script="/usr/(local/|share/marathon/)?bin/marathon",
-        own=_WRITTEN,
-        own_variables=frozenset(f"{DEFAULTS}:{name}" for name in own),
-        separate=directory,
-        ignored="MARATHON_APP",
-        variables_only=not directory,
+        version=version,
+        directory=CONF if reads_directory(site) else "",
+        defaults=(ENVIRONMENT, DEFAULTS) if reads_directory(site) else (DEFAULTS,),
+        environment_files=(ENVIRONMENT,),
+        own=frozenset(own),
         names=_NAMES,
         word=_WORD,
-        programs=".*/marathon[^/]*/bin/(start|marathon)",
-        options="" if directory else OPTIONS,
         implied={"http_port": str(PORT)},
         znodes={"master": MESOS, "zk": MARATHON},
-        passed_as="MARATHON_CMD_",
-        environment_files=(ENVIRONMENT,),
+        judged=frozenset(_DIGESTS),
     )
 
 
-def drift(site: Site) -> tuple[Step, ...]:
+def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
     """Return the steps that report changes made by others to the unit, flags, permissions and processes."""
     paths: tuple[str, ...] = ("/etc/default", DEFAULTS)
-    paths += (CONF.rpartition("/")[0], CONF, ENVIRONMENT) if reads_directory(site) else (OPTIONS,)
-    protected = AsksForCredentials(flag_source(site), (*CREDENTIALS, "plugin_conf"), "marathon.credentials")
+    paths += (CONF.rpartition("/")[0], CONF, ENVIRONMENT) if reads_directory(site) else (packagings.OPTIONS,)
+    protected = AsksForCredentials(
+        flags.source, (*CREDENTIALS, "plugin_conf"), "marathon.credentials", declared=flags.declared
+    )
+    own = (restore_guard.DROP_IN, flags.source.drop_in)
     return (
         *([protected] if site.marathon.credentials else []),
-        PackagedUnit(PROGRAM, site.marathon.package, (restore_guard.DROP_IN,), allowed=site.marathon.allowed_drop_ins),
-        ForeignFlags(flag_source(site), frozenset(site.marathon.allowed_flags)),
+        PackagedUnit(PROGRAM, site.marathon.package, own, allowed=site.marathon.allowed_drop_ins),
+        ForeignFlags(flags.source, frozenset({*site.marathon.allowed_flags, *flags.declared})),
         DaemonPaths(PROGRAM, paths, directories=(CONF,) if reads_directory(site) else ()),
         StrayDaemons(PROGRAM, _NAMES, _WORD),
     )
@@ -222,15 +227,17 @@ class MarathonService(ConfiguredDaemon):
             message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
             raise StepFailed(message, restore_guard.HINT)
         if change and "restart" in change.actions:
-            self._require_same_znodes(replace(Flags.read(self.flags, host), host=self.host), pending)
+            flags = replace(Flags.read(self.flags, host), host=self.host).after(self._made(pending))
+            for name, url in self.urls:
+                ZnodeFlag(flags, name, url).require_same(changes=True)
+                if (
+                    name in flags.running
+                    and flags.loses(name)
+                    and not same_znode(None, flags.next_value(name) or "", url)
+                ):
+                    message = f"a restart of {PROGRAM} would lose {flags.running[name].masked_option}"
+                    raise StepFailed(message, "apply its chapter first, which writes that flag")
         return change
-
-    def _require_same_znodes(self, flags: Flags, pending: frozenset[str]) -> None:
-        for name, url in self.urls:
-            ZnodeFlag(flags, name, url).require_same(changes=True)
-            place = f"{CONF}/{name}" if self.flags.directory else DEFAULTS
-            if place not in pending:
-                flags.require_same_znode(name, url)
 
     def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
@@ -245,25 +252,31 @@ class MarathonService(ConfiguredDaemon):
         return reasons
 
 
-def service(site: Site, host: HostParameters, hosts: Hosts | None = None) -> MarathonService:
+def service(
+    site: Site, host: HostParameters, hosts: Hosts | None = None, edits: Sequence[Edit] = ()
+) -> MarathonService:
     """Return the step that runs Marathon with its current configuration. Tasks continue to run during a restart.
 
     A start is refused unless its version fits the cluster and its state is whole, and a restart while a deployment
-    runs. `hosts`: open connections, for these checks.
+    runs. `hosts`: open connections, for these checks. `edits`: what earlier steps write.
     """
 
     def conditions(_: str, change: Change) -> list[Precondition]:
         return [*restore_guard.before_start(site, change), *before_interruption(site, change)]
 
-    paths = (step.path for step in settings(site, host) if isinstance(step, File | Absent | Lines | Directory))
+    source = flag_source(site)
+    paths = [source.directory, *(source.home(name, None).path for name in sorted(source.own))]
     return MarathonService(
         PROGRAM,
         guard=UpgradeOrder(site, "marathon", hosts, conditions),
         has_guards=True,
-        restart_if_newer=tuple(paths),
+        restart_if_newer=tuple(filter(None, dict.fromkeys([*paths, *(edit.path for edit in edits)]))),
+        own_drop_ins=(source.drop_in,),
         package=site.marathon.package,
         allowed_drop_ins=site.marathon.allowed_drop_ins,
-        flags=flag_source(site),
+        flags=source,
+        declared=declared_settings(source, site, host),
+        edits=tuple(edits),
         urls=(("master", site.mesos_zk), ("zk", site.marathon_zk)),
         host=host,
         allowed=frozenset(site.marathon.allowed_flags),
@@ -282,33 +295,3 @@ def restart_stalled(hosts: Hosts) -> ApplyResult | None:
 
     stalled = stalls.stalled_hosts(hosts)
     return hosts.only(*stalled).apply(restart, name="restart stalled instances") if stalled else None
-
-
-_SWITCHES = """
-checkpoint ha http http_compression leader_proxy_ssl_ignore_hostname mesos_authentication metrics
-revive_offers_for_new_apps store_cache tracing zk_compression
-"""
-_OPTIONS = """
-access_control_allow_origin artifact_store assets_path backup_location decline_offer_duration
-default_accepted_resource_roles default_network_name enable_features env_vars_prefix
-event_stream_max_outstanding_messages event_subscriber executor failover_timeout framework_name hostname http_address
-http_credentials http_endpoints http_event_callback_slow_consumer_timeout http_event_request_timeout
-http_max_concurrent_requests http_port http_realm https_address https_port internal_store_backend kill_chunk_size
-kill_retry_timeout launch_queue_request_timeout launch_token_refresh_interval launch_tokens leader_election_backend
-leader_proxy_connection_timeout leader_proxy_read_timeout local_port_max local_port_min logging_level logstash
-marathon_store_timeout master max_actor_startup_time max_apps max_instances_per_offer max_parallel_status_updates
-max_queued_root_group_updates max_queued_status_updates max_running_deployments max_tasks_per_offer
-max_tasks_per_offer_cycle mesos_authentication_principal mesos_authentication_secret mesos_authentication_secret_file
-mesos_bridge_name mesos_heartbeat_failure_threshold mesos_heartbeat_interval mesos_leader_ui_url mesos_role mesos_user
-min_revive_offers_interval offer_matching_timeout on_elected_prepare_timeout plugin_conf plugin_dir
-reconciliation_initial_delay reconciliation_interval reporter_datadog reporter_graphite revive_offers_repetitions
-save_tasks_to_launch_timeout scale_apps_initial_delay scale_apps_interval ssl_keystore_password ssl_keystore_path
-task_launch_confirm_timeout task_launch_timeout task_lost_expunge_gc task_lost_expunge_initial_delay
-task_lost_expunge_interval task_operation_notification_timeout task_reservation_timeout task_tracker_request_timeout
-task_update_request_timeout webui_url zk zk_compression_threshold zk_max_node_size zk_max_versions zk_session_timeout
-zk_timeout
-"""
-FLAGS = frozenset(
-    [*_OPTIONS.split(), *(f"{prefix}{name}" for name in _SWITCHES.split() for prefix in ("", "disable_", "enable_"))]
-)
-"""The flags of Marathon 1.1 to 1.4. They are listed here because the start script does not support `--help`."""

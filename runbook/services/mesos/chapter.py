@@ -27,16 +27,15 @@ from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
-from runbook.services.common.daemon.fitting import Fit, RefusedSettings, fitting
-from runbook.services.common.daemon.flags import Flags, OwnUnit
-from runbook.services.common.daemon.steps import AllowUnitStart
+from runbook.services.common.daemon.flags import Flags, FlagSource, OwnUnit
+from runbook.services.common.daemon.writing import RefusedSettings, steps_by_host
 from runbook.services.common.sections import check_selected, if_available, record_unavailable, selected_for, unavailable
 from runbook.services.common.systems import with_systemd
 from runbook.services.mesos import forecast, slaves, steps
 from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_complete, masters_of
 from runbook.services.mesos.diagnose import ELECTION, KNOWN, REGISTRATION
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE, directories, flag_source, program_of
-from runbook.services.mesos.guards import MasterGuard
+from runbook.services.mesos.guards import HostSettings, MasterGuard
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.reset import EndLeftoverTasks
 from runbook.services.mesos.resources import readable
@@ -156,29 +155,31 @@ class MesosMasters(MesosChapter):
         If masters have already run with another quorum, the change needs the gate `change-quorum`. It fails if Mesos
         does not support it.
         """
-        return self._write(lambda _: [steps.quorum(self.site)], "quorum")
+        return self._write("2.2.3", "quorum")
 
     @section("2.2.4", "IP and hostname of each master")
     def identities(self) -> ApplyResult:
         """Set the ip and hostname of each master."""
-        return self._write(lambda host: steps.identity(self.site, host), "ip and hostname")
+        return self._write("2.2.4", "ip and hostname")
 
     @section("2.2.5", "Port and directories")
     def settings(self) -> ApplyResult:
         """Set the port, the address of ZooKeeper, and the directories of the masters."""
-        return self._write(lambda _: steps.master_settings(self.site), "settings")
+        return self._write("2.2.5", "settings")
 
-    def _write(self, settings: Callable[[HostParameters], Sequence[Step]], name: str) -> ApplyResult:
-        fit = self._fitting()
-        return self.members.apply(lambda host: fit(host, settings(host)), name=name)
+    def _write(self, number: str, name: str) -> ApplyResult:
+        settings = partial(steps.master_settings, self.site, names=steps.SECTIONS[number])
+        return self.members.apply(self._by_host(settings), name=name)
 
-    def _fitting(self) -> Fit:
-        return fitting(flag_source(MASTER, self.site), self.members, {"mesos_slave": flag_source(SLAVE, self.site)})
+    def _by_host(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
+        slave: dict[Role, FlagSource] = {"mesos_slave": flag_source(SLAVE, self.site)}
+        return steps_by_host(flag_source(MASTER, self.site), self.members, settings, slave)
 
     @section("2.2.6", "Start, one master at a time")
     def start(self) -> ApplyResult:
         """Start stopped masters and restart those with outdated settings, one at a time, the leader after the standbys.
 
+        Declared flags (`mesos.master.flags`) are written just before the start of their master.
         A master is stopped only if the log replicas of the others form a quorum. Its replica must be online again
         before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
         Raises ApplyFailed or CheckFailed with the cause from the logs.
@@ -195,30 +196,21 @@ class MesosMasters(MesosChapter):
             ).leaderless
         except RunbookError as error:
             display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
-        fit = self._fitting()
         return self.members.rolling(
-            lambda host: fit(host, self._start_steps(host, leaderless, upgrade)),
+            self._by_host(partial(self._start_steps, leaderless=leaderless, upgrade=upgrade)),
             until=lambda host: MasterEnsemble.ask(self.site).is_back(host.name),
             order=lambda hosts: MasterEnsemble.ask(self.site, self.members).order(hosts),
             name="service mesos-master start",
         )
 
-    def _start_steps(self, host: HostParameters, leaderless: bool, upgrade: bool = False) -> Sequence[Step]:
+    def _start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
         site = self.site
-        planned: tuple[Step, ...] = ()
-        if upgrade or self.mode is Mode.PLAN:  # a plan includes restarts that pending packages and settings will cause
-            configuration = (steps.quorum(site), *steps.identity(site, host), *steps.master_settings(site))
-            can_spare = MasterGuard(site, lambda _: (), self.members, leaderless)  # the settings follow the package
-            order = UpgradeOrder(site, "mesos_master", self.members, can_spare)
-            planned = (*steps.install(site, order), *configuration)
+        configures = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
+        can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
         return (
-            *([OwnUnit(flag_source(MASTER, self.site))] if upgrade else []),
-            *planned,
-            *steps.drift(site, MASTER),
-            steps.flag_directory(MASTER),
-            AllowUnitStart(MASTER),
-            steps.master_service(site, hosts=self.members, leaderless=leaderless),
-            *steps.without_slave(host),
+            *([OwnUnit(flags.source)] if upgrade else []),
+            *(steps.install(site, UpgradeOrder(site, "mesos_master", self.members, can_spare)) if configures else ()),
+            *steps.master_start(site, host, flags, hosts=self.members, leaderless=leaderless, configures=configures),
         )
 
     @section("2.2.7 files", "Log files")

@@ -1,17 +1,21 @@
-"""The files that the daemons of Mesos read, and the step that compares a daemon with them. Forecasts plan it."""
+"""The desired settings of the daemons of Mesos, and the step that compares a daemon with them. Forecasts plan it."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
 from runbook.remote.engine.step import Step
-from runbook.remote.ssh.shell import quote
-from runbook.services.common.daemon.addresses import connection_file
+from runbook.services.common.daemon.addresses import connection_file, ip_of
+from runbook.services.common.daemon.flag_source import ZK_FILE, Edit
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.protection import with_digest
+from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
-from runbook.services.mesos.flags import LISTS, MASTER, SLAVE, ListFlag, flag_source, program_of, slave_flags
+from runbook.services.common.daemon.writing import declared_settings, own_settings, write
+from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source, slave_flags
+from runbook.services.mesos.wrapper import LISTS
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
-from runbook.steps import Absent, Directory, File, Lines
-from runbook.steps.files import shell_variables
+from runbook.steps import Directory
 
 
 def parameters_of(site: Site, program: str) -> MesosMasterParameters | MesosSlaveParameters:
@@ -19,45 +23,51 @@ def parameters_of(site: Site, program: str) -> MesosMasterParameters | MesosSlav
     return site.mesos.master if program == MASTER else site.mesos.slave
 
 
-def files_among(steps: Sequence[Step]) -> list[File | Lines | Absent | ListFlag]:
-    """Return the steps that are about one file each."""
-    return [step for step in steps if isinstance(step, File | Lines | Absent | ListFlag)]
+def desired_master(site: Site, host: HostParameters) -> DesiredSettings:
+    """Return the flags of a master that have parameters of their own (2.2.3 to 2.2.5)."""
+    master = site.mesos.master
+    flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
+    flags |= {"zk": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": master.log_dir}
+    return own_settings({**flags, "work_dir": master.work_dir, "cluster": site.mesos.cluster or None})
+
+
+def desired_slave(site: Site, host: HostParameters, *, docker: bool) -> DesiredSettings:
+    """Return the flags of a slave that have parameters of their own (3.2). `docker`: whether Docker is installed."""
+    flags = {"master": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": site.mesos.master.log_dir}
+    return own_settings({**flags, **slave_flags(site, host, docker=docker)})
+
+
+def written(site: Site, edits: Sequence[Edit], flags: Flags, *files: Step, with_url: bool = True) -> tuple[Step, ...]:
+    """Return the steps that make the edits of a daemon. `files`: as for `write`.
+
+    `with_url`: /etc/mesos/zk comes first, if the daemon reads it.
+    """
+    lists = [ListFlag(edit.path, edit.value) for edit in edits if edit.name in LISTS and not edit.variable]
+    directory = flags.source.directory
+    missing = [] if directory in (f"/etc/{MASTER}", f"/etc/{SLAVE}") else [Directory(directory)]  # in Apache's package
+    reads_url = with_url and (flags.names(ZK_FILE) or any(edit.text is None for edit in edits))
+    return (*(connection_file(site) if reads_url else ()), *write(edits, flags, [*lists, *missing, *files]))
 
 
 def daemon(
-    site: Site, program: str, files: Sequence[Step], kind: Callable[..., ConfiguredDaemon] = ConfiguredDaemon
+    site: Site,
+    program: str,
+    host: HostParameters,
+    edits: Sequence[Edit] = (),
+    kind: Callable[..., ConfiguredDaemon] = ConfiguredDaemon,
 ) -> ConfiguredDaemon:
-    """Return the step of `kind` that keeps a program running with `files`. It has neither a gate nor a guard."""
-    # The directory is watched too: its modification time shows that a flag was removed.
-    paths = [step.path for step in files_among(files)]
-    parameters = parameters_of(site, program)
+    """Return the step of `kind` that keeps a program running after `edits`. It has neither a gate nor a guard."""
+    parameters, source = parameters_of(site, program), flag_source(program, site)
+    paths = [source.home(name, None).path for name in sorted(source.own)] + [edit.path for edit in edits]
     return kind(
         program,
-        restart_if_newer=(f"/etc/{program_of(site, program)}", *paths),
+        # The directory is watched too: its modification time shows that a flag was removed.
+        restart_if_newer=tuple(dict.fromkeys([source.directory, ZK_FILE, *paths])),
         package=site.mesos.package,
-        own_drop_ins=(AllowUnitStart(program).path,),
+        own_drop_ins=(AllowUnitStart(program).path, source.drop_in),
         allowed_drop_ins=parameters.allowed_drop_ins,
-        flags=flag_source(program, site),
+        flags=source,
         allowed=frozenset(parameters.allowed_flags),
-    )
-
-
-def defaults(name: str, **variables: str) -> Lines:
-    """Return the step that sets variables in `/etc/default/NAME`."""
-    return shell_variables(f"/etc/default/{name}", variables)
-
-
-def slave_settings(site: Site, host: HostParameters, *, docker: bool) -> tuple[Step, ...]:
-    """Return the steps that write the configuration of a slave: its flags, ZooKeeper, and log directory."""
-    program = site.mesos.slave_program
-    directory = f"/etc/{program}"
-    files: list[Step] = [] if program == SLAVE else [Directory(directory)]  # Apache's package does not contain it
-    for name, value in slave_flags(site, host, docker=docker).items():
-        path = f"{directory}/{name}"
-        files.append(ListFlag(path, value) if name in LISTS else File(path, f"{value}\n"))
-    return (
-        *connection_file(site),
-        defaults(program, MASTER="`cat /etc/mesos/zk`"),
-        defaults("mesos", LOGS=quote(site.mesos.master.log_dir)),
-        *files,
+        declared=declared_settings(source, site, host),
+        edits=tuple(edits),
     )

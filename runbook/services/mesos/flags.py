@@ -1,13 +1,14 @@
-"""The flags of mesos-master and mesos-slave: where they are set, their desired values, and how to compare them.
+"""The flags of mesos-master and mesos-slave: their desired values, and how to compare them with those reported.
 
-Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; `flags` of master and slave, recorded from Mesos 0.28.0;
-`http.cpp` and, for the flags that exclude each other, `main.cpp` in `src/master` and `src/slave` of 0.28.0 and 1.11.0.
+Sources: `flags` of master and slave, recorded from Mesos 0.28.0; `http.cpp` in `src/master` and `src/slave`.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from runbook.errors import UnexpectedAnswer
 from runbook.facts.fact import AnyFact
@@ -17,11 +18,13 @@ from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import mask_arguments
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.directories import DaemonDirectories
-from runbook.services.common.daemon.flags import FlagSource
-from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.flag_source import is_variable
+from runbook.services.common.daemon.hiding import is_secret
 from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.daemon.writing import declared_settings
 from runbook.services.common.daemon.znodes import MESOS
-from runbook.services.mesos.resources import parse_attributes, parse_resources, show
+from runbook.services.mesos.resources import show
+from runbook.services.mesos.wrapper import COMMON, DEFAULT_PORTS, LISTS, MesosWrapper, same_value, spellings_of
 from runbook.site import HostParameters, Site
 from runbook.steps import Absent, File
 from runbook.steps.files import put_away
@@ -38,21 +41,14 @@ _SLAVE_DEFAULTS = {  # src/slave/flags.cpp and constants.cpp of 0.28.0
     "work_dir": DEFAULT_WORK_DIR,
     "containerizers": "mesos",
     "executor_registration_timeout": "1mins",
-    "resources": "ports:[31000-32000]",
+    "resources": DEFAULT_PORTS,
 }
 
 PROTECTING = ("authenticate_http_readwrite", "authenticate_http_readonly", "authenticate_http")
 """The flags that make a daemon ask HTTP clients for credentials: from 1.0 on, and the one of 0.28."""
 
-_EXCLUSIVE = {
-    "ip": ("ip_discovery_command",),
-    "zk": ("master_contender", "master_detector"),
-    "master": ("master_detector",),
-}
-"""The flags beside which a daemon exits. `hostname_lookup` and `advertise_ip` exclude none."""
-
-LISTS = ("attributes", "resources")
-"""Flags of a slave that may also be set by a directory: each file in it is one entry, `file name:content`."""
+REGISTERED = frozenset({"hostname", "port", *LISTS, "default_role", "domain"})
+"""The flags that make up the registration of a slave."""
 
 
 def program_of(site: Site, unit: str) -> str:
@@ -60,40 +56,39 @@ def program_of(site: Site, unit: str) -> str:
     return site.mesos.slave_program if unit == SLAVE else unit
 
 
-def flag_source(program: str, site: Site | None = None) -> FlagSource:
+def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
     """Return the files and variables from which mesos-init-wrapper reads the flags of `program`.
 
     They depend on the packaging of `site`; without one, they are those of Mesosphere's package.
     """
     name = program if site is None else program_of(site, program)
     by_apache = site is not None and site.mesos.slave_program != SLAVE
-    own = f"/etc/default/{name}"
-    if program == MASTER:
-        variables = {"zk": "ZK", "ip": "IP", "port": "PORT", "cluster": "CLUSTER", "log_dir": "LOGS"}
-        flags = {"quorum", "ip", "hostname", "work_dir", "cluster", "port", "zk", "log_dir"}
-        own_variables = {f"{own}:PORT", f"{own}:ZK"}
-    else:  # the wrapper has no PORT for the slave
-        variables = {"master": "MASTER", "ip": "IP", "log_dir": "LOGS", "isolation": "ISOLATION"}
-        flags = {"ip", "hostname", "port", "work_dir", "containerizers", "executor_registration_timeout", *LISTS}
-        flags |= {"master", "log_dir"}
-        own_variables = {f"{own}:MASTER"}
-    return FlagSource(
+    packaging = partial(
+        MesosWrapper,
         unit=program,
         directory=f"/etc/{name}",
-        lists=() if program == MASTER else LISTS,
-        defaults=("/etc/default/mesos", own),
-        variables=variables,
-        prefix="MESOS_",
-        script="mesos-init-wrapper",
-        own=frozenset(flags),
-        own_variables=frozenset(own_variables | {"/etc/default/mesos:LOGS"}),
-        shipped={"/etc/default/mesos:ULIMIT": "-n 16384" if by_apache else "-n 8192"},
-        names=MASTER if program == MASTER else "mesos-(slave|agent)",
-        programs=".*/sbin/mesos-(master|slave|agent)",
-        implied={"port": "5050"} if program == MASTER else _SLAVE_DEFAULTS,
-        same=same_value,
-        znodes={"zk" if program == MASTER else "master": MESOS},
-        exclusive=_EXCLUSIVE,
+        defaults=(COMMON, f"/etc/default/{name}"),
+        shipped={f"ULIMIT in {COMMON}": "-n 16384" if by_apache else "-n 8192"},
+    )
+    if program == MASTER:
+        return packaging(
+            role="mesos_master",
+            variables={"ZK": "zk", "IP": "ip", "PORT": "port", "CLUSTER": "cluster", "LOGS": "log_dir"},
+            own=frozenset({"quorum", "ip", "hostname", "work_dir", "cluster", "port", "zk", "log_dir"}),
+            names=MASTER,
+            implied={"port": "5050"},
+            znodes={"zk": MESOS},
+            judged=frozenset({"zk", "quorum"}),
+        )
+    return packaging(
+        role="mesos_slave",
+        variables={"MASTER": "master", "IP": "ip", "LOGS": "log_dir", "ISOLATION": "isolation"},  # it has no PORT
+        own=frozenset({"ip", "hostname", "master", "log_dir", *LISTS, *_SLAVE_DEFAULTS}),
+        names="mesos-(slave|agent)",
+        implied=_SLAVE_DEFAULTS,
+        znodes={"master": MESOS},
+        judged=frozenset({"master", "work_dir"}),
+        registered=REGISTERED,
     )
 
 
@@ -115,7 +110,16 @@ def master_flags(site: Site, host: HostParameters) -> dict[str, str]:
     master = site.mesos.master
     flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
     flags |= {"zk": site.mesos_zk, "work_dir": master.work_dir, "log_dir": master.log_dir}
-    return flags | ({"cluster": site.mesos.cluster} if site.mesos.cluster else {})
+    return flags | ({"cluster": site.mesos.cluster} if site.mesos.cluster else {}) | _reported(site, host, MASTER)
+
+
+def _reported(site: Site, host: HostParameters, program: str) -> dict[str, str]:
+    """Return the declared flags that a daemon reports as they were given. It reads those that name a file."""
+    return {
+        name: setting.value
+        for name, setting in declared_settings(flag_source(program, site), site, host).items()
+        if setting and not (is_variable(name) or is_secret(name) or setting.value.startswith("file://"))
+    }
 
 
 def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, str | None]:
@@ -147,7 +151,7 @@ def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
     """Return the flags that a running slave must report, except `containerizers`, which depends on Docker."""
     flags = {name: value for name, value in slave_flags(site, host, docker=True).items() if value is not None}
     del flags["containerizers"]
-    return flags | {"master": site.mesos_zk, "log_dir": site.mesos.master.log_dir}
+    return flags | {"master": site.mesos_zk, "log_dir": site.mesos.master.log_dir} | _reported(site, host, SLAVE)
 
 
 # differences
@@ -159,7 +163,7 @@ def flag_value(flags: Mapping[str, str], name: str) -> str:
     A daemon reports each flag under the name by which it was given (stout, `flag.hpp`). Raises UnexpectedAnswer if it
     reports neither.
     """
-    names = name, name.replace("slave", "agent")
+    names = spellings_of(name)
     for known in names:
         if known in flags:
             return flags[known]
@@ -171,26 +175,6 @@ def runs_docker(containerizers: str | None) -> bool:
     return "docker" in (containerizers or "").split(",")
 
 
-def same_value(flag: str, value: str | None, other: str | None) -> bool:
-    """Return whether Mesos treats two values of a flag as equal. An invalid value never compares equal."""
-    value, other = without_digest(value or ""), without_digest(other or "")  # the steps on the host compare digests
-    try:
-        if flag == "resources":
-            return parse_resources(_with_ports(value)) == parse_resources(_with_ports(other))
-        if flag in ("work_dir", "log_dir"):
-            return value.strip().rstrip("/") == other.strip().rstrip("/")
-        if flag == "attributes":
-            return parse_attributes(value) == parse_attributes(other)
-    except ValueError:
-        return False
-    return value.split() == other.split()
-
-
-def _with_ports(resources: str) -> str:
-    """Add the ports that Mesos offers if the flag names none."""
-    return resources if "ports" in resources else f"{resources};{_SLAVE_DEFAULTS['resources']}".lstrip(";")
-
-
 def flag_differences(
     desired: Mapping[str, str], running: Mapping[str, str], host: HostParameters | None = None
 ) -> list[str]:
@@ -199,14 +183,16 @@ def flag_differences(
     `running`: the flags that the daemon reports over HTTP. This also finds a daemon that was started by hand, which the
     steps on its host do not examine. `host`: its host, which resolves other spellings of the same machines.
     """
-    return [
-        f"--{name} is {mask_arguments(running[name]) if name in running else 'not set'}, "
-        f"expected {mask_arguments(value)}"
-        for name, value in desired.items()
-        if not same_value(name, value, running.get(name))
-        if not running.get(name, "").startswith("file://")  # the steps on the host read that file
-        if not (host and same_machines(host, name, running.get(name, ""), value))
-    ]
+    differences = []
+    for name, value in desired.items():
+        reported = next((running[known] for known in spellings_of(name) if known in running), None)
+        # The steps on the host compare the content of a file, and what Mesos prints in protobuf's text format.
+        if re.match(r"file://|(?s:\w+( \{|: .*\n))", reported or "") or same_value(name, value, reported):
+            continue
+        if not (host and same_machines(host, name, reported or "", value)):
+            current = "not set" if reported is None else mask_arguments(reported)
+            differences.append(f"--{name} is {current}, expected {mask_arguments(value)}")
+    return differences
 
 
 @dataclass(frozen=True)

@@ -22,30 +22,31 @@ from functools import partial
 import pandas as pd
 
 from runbook.concurrency import run_concurrently
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of
 from runbook.facts.logs import JournalLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
 from runbook.facts.units import NO_UNIT, Unit, UnitState
-from runbook.remote.engine.step import Step, state_on
+from runbook.remote.engine.step import state_on
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, seen_from
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.start_script import UNKNOWN
+from runbook.services.common.daemon.writing import edits_for, seen_from
 from runbook.services.common.logs import logged_lines, output_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
-from runbook.services.mesos.configuration import daemon, slave_settings
+from runbook.services.mesos.configuration import daemon, desired_slave
 from runbook.services.mesos.diagnose import DESTROYED, UNIFIED_CGROUP
-from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories, flag_source, same_value
+from runbook.services.mesos.flags import DEFAULT_WORK_DIR, REGISTERED, SLAVE, directories, flag_source
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.reset import describe_loss, latest_path, registered_id
 from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
 from runbook.services.mesos.slave_tasks import live_tasks
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload
+from runbook.services.mesos.wrapper import same_value
 from runbook.services.versions.order import awaiting_mesos
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
@@ -55,9 +56,6 @@ ID_SURVIVES_BOOT = (1, 4)
 
 _READS_CGROUP_V2: dict[tuple[int, ...], tuple[int, ...]] = {(1, 2): (1, 2, 3), (1, 3): (1, 3, 2), (1, 4): (1, 4, 1)}
 """The first patch releases before 1.5 that skip the cgroup line `0::`. Source: src/linux/cgroups.cpp at their tags."""
-
-_REGISTERED = ("hostname", "port", "resources", "attributes", "default_role")
-"""The flags that make up a registration."""
 
 ENDED_TASKS = state_path("slave-restart")
 """The file on a host that lists the tasks which a restart of its slave ended, until a restart keeps all its tasks."""
@@ -185,7 +183,7 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
 
     def foresee(facts: HostFacts) -> Forecast:
         host = members[facts.name]
-        facts.load([*_service(site, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
+        facts.load([*daemon(site, SLAVE, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
         state = _slave_state(site, host) if _runs(site, facts) else None
         return forecast_host(site, host, facts, state, tasks)
 
@@ -225,10 +223,6 @@ def slave_states(site: Site, hosts: Sequence[HostParameters]) -> dict[str, State
     return {host.name: answer for host, answer in zip(hosts, states, strict=True) if answer is not None}
 
 
-def _service(site: Site, host: HostParameters) -> Step:
-    return daemon(site, SLAVE, slave_settings(site, host, docker=True))
-
-
 def forecast_host(
     site: Site,
     host: HostParameters,
@@ -266,17 +260,16 @@ def _forecast(
     if has_booted and version_numbers(site.mesos.version) < ID_SURVIVES_BOOT:
         slave_id = ""  # after a reboot it registers under a new id in any case
     stored, known_from = _registration(site, facts, read, work_dir, state) if slave_id else (None, "")
-    read = seen_from(host, read, stored.hostname if stored else None)
-    files = {name: flag.value for name, flag in read.upcoming.items()}
-    settings = fitted(slave_settings(site, host, docker=docker), read)
-    # With refused settings nothing is written, but a drain may still start the slave as it is.
-    is_refused = any(isinstance(step, RefusedSettings) for step in settings)
-    desired = desired_flags(settings, read.source)
-    flags = {name: text for name, text in {**files, **desired}.items() if text is not None}
-    is_written = any(files.get(name) != text for name, text in desired.items())
+    read = replace(seen_from(site, host, read), hostname=stored.hostname if stored else None)
+    try:
+        edits, is_refused = edits_for({**desired_slave(site, host, docker=docker), **read.declared}, read), False
+    except StepFailed:  # nothing is written, but a drain may still start the slave as it is
+        edits, is_refused = (), True
+    files, flags = _values(read), _values(read.after(edits))
+    is_written = any(files.get(edit.name) != flags.get(edit.name) for edit in edits)
     restarts = _unit(facts).load != "loaded" and not read.elsewhere
     if not restarts and not is_refused:
-        service = _service(site, host)
+        service = daemon(site, SLAVE, host)
         change = service.plan(state_on(facts, service))
         restarts = is_written or (change is not None and not change.kept)
     if not slave_id:
@@ -295,6 +288,11 @@ def _forecast(
     differences = []
     if stored is not None:
         differences = incompatibilities(stored, SlaveInfo.desired(flags, Machine.read(facts, work_dir)))
+    for name in ("domain", "default_role") if stored is None else ("domain",):  # what `stored` does not show
+        before, after = (read.running_value(name) if read.running else files.get(name)), flags.get(name)
+        default = "*" if name == "default_role" else ""
+        if not same_value(name, before or default, after or default) and UNKNOWN not in (after or ""):
+            differences.append(Incompatibility(name, before or "", after or ""))
     next_work_dir = flags.get("work_dir", DEFAULT_WORK_DIR)
     if not same_value("work_dir", work_dir, next_work_dir):
         # in another work_dir a slave finds no registration and registers under a new id: its tasks are lost too
@@ -316,6 +314,10 @@ def _forecast(
     )
 
 
+def _values(flags: Flags) -> dict[str, str]:
+    return {name: setting.value for name, setting in flags.upcoming.items()}
+
+
 def _has_unified_cgroup(facts: HostFacts) -> bool:
     return re.search("(?m)^0::", facts.need(OWN_CGROUPS).text) is not None
 
@@ -328,7 +330,7 @@ def _has_destroyed(site: Site, facts: HostFacts, log_dir: str) -> bool:
 
 def _is_computed(flags: Mapping[str, str]) -> bool:
     """Return whether only a run of the slave's wrapper would show its registration."""
-    return any(UNKNOWN in flags.get(name, "") for name in _REGISTERED)
+    return any(UNKNOWN in flags.get(name, "") for name in REGISTERED)
 
 
 def _kills_cgroup(flags: Flags) -> bool:
@@ -354,12 +356,12 @@ def _registration(
         refusal = SlaveInfo.of_log("\n".join(log.lines))
         if refusal is not None and refusal[0].id == slave_id:
             return refusal[0], "its refusal to start"
-    places = {flag.source.rpartition(" in ")[2] for flag in flags.upcoming.values() if flag.name in _REGISTERED}
+    places = {flag.path for flag in flags.upcoming.values() if flag.name in REGISTERED}
     directory = flags.source.directory
     settings = (*facts.existing([PathStatus(directory)]), *(facts.value(FileTree(directory)) or ()))
     changes = [file.modified for file in settings] + [flags.launch.changed.get(place, 0.0) for place in places]
     registered = facts.need(LinkStatus(latest_path(work_dir))).modified
-    files = {name: flag.value for name, flag in flags.upcoming.items()}
+    files = _values(flags)
     if max(changes, default=0.0) < registered and not _is_computed(files):
         machine = Machine.read(facts, work_dir)
         return replace(SlaveInfo.desired(files, machine), id=slave_id), "its files, older than its registration"

@@ -10,31 +10,37 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.configured import connected, in_place
-from runbook.services.common.daemon.fitting import RefusedSettings, fitting
+from runbook.services.common.daemon.costs import INTERRUPT as INTERRUPT
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.writing import RefusedSettings, seen_from, unless_refused
 from runbook.services.common.deployments import before_interruption
 from runbook.services.mesos.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.forecast import Forecast, forecasts
 from runbook.services.mesos.reset import RESET, describe_loss, latest_path
 from runbook.site import HostParameters, Site
+from runbook.steps import Directory
 from runbook.steps.services import pending_paths, starts
 
 Observer = Callable[[Forecast], None]
 
-INTERRUPT = "interrupt-tasks"
-"""The gate for starting or restarting a slave if that may end its tasks."""
+HostSettings = Callable[[HostParameters, Flags], Sequence[Step]]
+"""A function that returns the steps for the files that a daemon on a host must have."""
 
 _ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
 
 
 def _configured(
-    site: Site, hosts: Hosts | None, host: str, settings: Sequence[Step], change: Change, program: str
+    site: Site, hosts: Hosts | None, host: str, settings: HostSettings, change: Change, program: str
 ) -> CheckOutcome:
     """Check the `settings` of a daemon, except those that are written before `change` is made."""
     sections = "sections 2.2.3 to 2.2.5" if program == MASTER else "section 3.2"
     with connected(site, hosts) as reachable:
         member = next(member for member in site.hosts if member.name == host)
-        needed = fitting(flag_source(program, site), reachable.only(host))(member, settings)
+        flags = seen_from(site, member, Flags.ask(flag_source(program, site), reachable.only(host))[host])
+        needed = [
+            step for step in unless_refused(flags, lambda: settings(member, flags)) if type(step) is not Directory
+        ]
         for step in needed:
             if isinstance(step, RefusedSettings):
                 return CheckOutcome(False, step.message, hint=step.hint, final=True)
@@ -54,10 +60,10 @@ def with_votes(site: Site, ensemble: MasterEnsemble, hosts: Hosts | None = None)
 
 @dataclass(frozen=True)
 class MasterGuard:
-    """What must hold before a master is started or stopped. `settings` returns the steps for the files of a host."""
+    """What must hold before a master is started or stopped."""
 
     site: Site
-    settings: Callable[[HostParameters], Sequence[Step]]
+    settings: HostSettings
     hosts: Hosts | None = None
     leaderless: bool = False
 
@@ -71,10 +77,9 @@ class MasterGuard:
         return configured, *before_interruption(self.site, change), spared
 
     def _has_settings(self, host: str, change: Change) -> CheckOutcome:
-        member = next((member for member in self.site.having("mesos_master") if member.name == host), None)
-        if member is None:
+        if all(member.name != host for member in self.site.having("mesos_master")):
             return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
-        return _configured(self.site, self.hosts, host, self.settings(member), change, MASTER)
+        return _configured(self.site, self.hosts, host, self.settings, change, MASTER)
 
     def _can_spare(self, host: str) -> CheckOutcome:
         with connected(self.site, self.hosts) as hosts:
@@ -109,7 +114,7 @@ class SlaveGuard:
     """What must hold before a slave is started. `observe` gets the forecast that is made just before the start."""
 
     site: Site
-    settings: Sequence[Step]
+    settings: HostSettings
     hosts: Hosts | None = None
     observe: Observer | None = None
 

@@ -18,14 +18,14 @@ from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.daemon.fitting import RefusedSettings, fitted
 from runbook.services.common.daemon.flags import Flags, OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart
-from runbook.services.common.daemon.znodes import refusal_of_cluster
+from runbook.services.common.daemon.writing import RefusedSettings, edits_for, refusals, seen_from, unless_refused
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos import guards, steps
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import State
+from runbook.services.mesos.configuration import desired_slave, written
 from runbook.services.mesos.diagnose import DESTROYED, REGISTRATION, slave_warnings
 from runbook.services.mesos.flags import (
     MASTER,
@@ -66,8 +66,8 @@ def roll_out(
     first = dict(recent) if recent and hosts.mode is Mode.VERIFY else forecasts(site, hosts)
     source = flag_source(SLAVE, site)
     daemons = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in first.items()}
-    refusal = refusal_of_cluster(hosts, daemons, {"mesos_master": flag_source(MASTER, site)})
-    rollout = RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade, refusal=refusal)
+    refused = refusals(hosts, daemons, {"mesos_master": flag_source(MASTER, site)})
+    rollout = RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade, refused=refused)
     return hosts.rolling(
         rollout.steps,
         until=rollout.is_back,
@@ -89,7 +89,7 @@ class RollingSlaves:
 
     `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
     `destructive`: whether restarts are known to end tasks. `restarted`: the forecast of each slave just before its
-    restart, and the ids of the tasks that its gate named. `refusal`: that of `fitted`.
+    restart, and the ids of the tasks that its gate named. `refused`: the result of `refusals`.
     """
 
     site: Site
@@ -98,7 +98,7 @@ class RollingSlaves:
     destructive: bool
     restarted: dict[str, tuple[Forecast, set[str]]] = field(default_factory=dict)
     upgrade: bool = False
-    refusal: StepFailed | None = None
+    refused: Mapping[str, StepFailed] = field(default_factory=dict)
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
         """Return the steps of a host, according to its current state."""
@@ -116,7 +116,7 @@ class RollingSlaves:
             observe=lambda last: self.restarted.update({last.host: (last, named)}),
             destructive=self.destructive,
             upgrade=self.upgrade,
-            refusal=self.refusal,
+            refusal=self.refused.get(host.name),
         )
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
@@ -185,37 +185,40 @@ def start_steps(
     tasks on the host end before the slave gets a new id. Without a forecast nothing is changed. `hosts` and
     `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
     `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
-    `refusal`: that of `fitted`.
+    `refusal`: why this slave must not be changed.
     """
-    order = UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [guards.led(site)])
-    reset: tuple[Step, ...] = ()
-    service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe)
-    end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
     if forecast.problem:
         message = f"could not determine the effect of the settings: {forecast.problem}"
         return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
+    flags = forecast.flags or seen_from(site, host, Flags.unread(flag_source(SLAVE, site)))
+    order = UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [guards.led(site)])
+    reset: tuple[Step, ...] = ()
+    end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
     if forecast.needs_reset:
         registered = forecast.work_dir, forecast.slave_id
         reset = end_tasks, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
     elif not forecast.slave_id and forecast.restarts:
-        reset, service = (end_tasks,), gated(service, forecast)
-    elif forecast.slave_id:
-        service = gated(service, forecast, destructive)
-    flags = forecast.flags
-    if flags and flags.elsewhere and (reset or upgrade):
+        reset = (end_tasks,)
+    if flags.elsewhere and (reset or upgrade):
         return (OwnUnit(flags.source),)
-    planned = (
-        *(steps.install(site, order) if upgrade or mode is Mode.PLAN else ()),
-        SlavePackaging(site.mesos),
-        *reset,
-        *steps.slave_settings(site, host, docker=forecast.docker),
-        *steps.drift(site, SLAVE),
-        steps.flag_directory(SLAVE, site),
-        AllowUnitStart(SLAVE),
-        service,
-        *steps.without_master(host, site),
-    )
-    return fitted(planned, flags, refusal) if flags else planned
+
+    def planned() -> Sequence[Step]:
+        edits = edits_for({**desired_slave(site, host, docker=forecast.docker), **flags.declared}, flags)
+        service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
+        if not forecast.needs_reset and (forecast.slave_id or forecast.restarts):
+            service = gated(service, forecast, destructive and bool(forecast.slave_id))
+        return (
+            *(steps.install(site, order) if upgrade or mode is Mode.PLAN else ()),
+            SlavePackaging(site.mesos),
+            *reset,
+            *written(site, edits, flags),
+            *steps.drift(site, flags),
+            AllowUnitStart(SLAVE),
+            service,
+            *steps.without_master(host, site),
+        )
+
+    return unless_refused(flags, planned, refusal)
 
 
 def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:

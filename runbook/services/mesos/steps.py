@@ -17,7 +17,7 @@ Mesos' documentation (changing the master quorum); systemd.unit(5) (drop-ins, co
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -26,29 +26,35 @@ from runbook.facts.files import text_of
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
-from runbook.services.common.daemon.addresses import connection_file, ip_of
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
-from runbook.services.common.daemon.fitting import DependsOnFlags
 from runbook.services.common.daemon.flag_directory import FlagDirectory
+from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.common.daemon.protection import AsksForCredentials
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
+from runbook.services.common.daemon.writing import edits_for
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.checks import has_replica, is_one_step
 from runbook.services.mesos.checks import replicated_log as replicated_log
-from runbook.services.mesos.configuration import daemon, defaults, files_among, parameters_of
-from runbook.services.mesos.configuration import slave_settings as slave_settings
-from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, flag_source, same_value
+from runbook.services.mesos.configuration import daemon, desired_master, desired_slave, parameters_of, written
+from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE
 from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
 from runbook.services.mesos.reset import StopSlave
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MesosPackage
 from runbook.site import HostParameters, Site
-from runbook.steps import Absent, File, Service
+from runbook.steps import File, Service
 from runbook.steps.units import PackagedUnit
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
 """The role of the hosts that run each program."""
+
+SECTIONS = {
+    "2.2.3": ("quorum",),
+    "2.2.4": ("ip", "hostname"),
+    "2.2.5": ("zk", "port", "log_dir", "work_dir", "cluster"),
+}
+"""The flags of a master that each section of the document writes."""
 
 QUORUM_FILE = f"/etc/{MASTER}/quorum"
 QUORUM = "change-quorum"
@@ -71,9 +77,13 @@ def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
     return BlockUnitStart(MASTER, name), BlockUnitStart(SLAVE, name), package
 
 
-def drift(site: Site, program: str) -> tuple[Step, ...]:
-    """Return the steps that report changes by an administrator: to the unit, flags, permissions and processes."""
-    parameters, source = parameters_of(site, program), flag_source(program, site)
+def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
+    """Return the steps that report changes by an administrator: to the unit, flags, permissions and processes.
+
+    The last one removes leftovers of rpm from the flags, and fails if others would keep the program from starting.
+    """
+    source, program = flags.source, flags.source.unit
+    parameters = parameters_of(site, program)
     state = replicated_log(parameters.work_dir) if program == MASTER else f"{parameters.work_dir}/meta"
     paths = (
         source.directory,
@@ -83,24 +93,17 @@ def drift(site: Site, program: str) -> tuple[Step, ...]:
         *(parameters.work_dir, state),
         site.mesos.master.log_dir,
     )
-    own = (AllowUnitStart(program).path,)
+    own = (AllowUnitStart(program).path, source.drop_in)
     owners = () if site.mesos.slave_program == SLAVE else ("mesos",)  # Apache's package gives it its directories
-    protected = AsksForCredentials(source, PROTECTING, "mesos.credentials")
+    protected = AsksForCredentials(source, PROTECTING, "mesos.credentials", declared=flags.declared)
     return (
         *([protected] if site.mesos.credentials and program == MASTER else []),
         PackagedUnit(program, site.mesos.package, own=own, allowed=parameters.allowed_drop_ins),
-        ForeignFlags(source, frozenset(parameters.allowed_flags)),
+        ForeignFlags(source, frozenset({*parameters.allowed_flags, *flags.declared})),
         DaemonPaths(program, paths, owners, directories=(source.directory,)),
         StrayDaemons(program, source.names),
+        *([FlagDirectory(source)] if flags.uses_script else []),
     )
-
-
-def flag_directory(program: str, site: Site | None = None) -> FlagDirectory:
-    """Return the step that removes leftovers of rpm from `/etc/PROGRAM`, where each file is a flag.
-
-    The step fails if other files there would keep the program from starting.
-    """
-    return FlagDirectory(flag_source(program, site), written=frozenset({"ip"}))
 
 
 def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step, ...]:
@@ -137,11 +140,6 @@ def without_master(host: HostParameters, site: Site | None = None) -> tuple[Step
 # 2.2.3 to 2.2.5: a master
 
 
-def quorum(site: Site) -> Step:
-    """Return the step for /etc/mesos-master/quorum: more than half of the masters (2.2.3)."""
-    return Quorum(QUORUM_FILE, f"{site.quorum}\n", work_dir=site.mesos.master.work_dir)
-
-
 def quorum_consequence(before: int, after: int) -> str:
     """Return the consequence of changing the quorum of masters that have already run, as text for the gate.
 
@@ -172,7 +170,7 @@ def quorum_consequence(before: int, after: int) -> str:
 
 
 @dataclass(frozen=True)
-class Quorum(File, DependsOnFlags):
+class Quorum(File):
     """The file with the quorum of a master. Once the master has run, a change needs the gate `change-quorum`.
 
     If masters run with a wrong quorum, the replicated log can split or cannot be written ('Operational Guide').
@@ -180,11 +178,6 @@ class Quorum(File, DependsOnFlags):
 
     work_dir: str = field(kw_only=True)
     in_force: str = field(default="", kw_only=True)
-
-    def given(self, flags: Flags) -> Step:
-        quorum = flags.value("quorum") or ""
-        work_dir = flags.value("work_dir") or self.work_dir
-        return replace(self, work_dir=work_dir, in_force=quorum if quorum.isdecimal() else "")
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change, host = super().plan(state, pending), host_of(state)
@@ -208,25 +201,11 @@ class MasterService(ConfiguredDaemon):
         # The guard refuses any other change of the quorum.
         if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
             step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
-        change = super(MasterService, step).plan(state, pending)
-        is_written = f"{self.flags.directory}/work_dir" in pending
-        if change and "restart" in change.actions and flags.launch.process and not is_written:
-            before, after = flags.value("work_dir"), flags.upcoming.get("work_dir")
-            if before and after and not same_value("work_dir", before, after.value):
-                raise _replica_left_behind(f"{MASTER} would restart with {after}", before, after.value)
-        return change
-
-
-def _replica_left_behind(cause: str, before: str, after: str) -> StepFailed:
-    return StepFailed(
-        f"{cause}; its replica of the registry's log is in {before}",
-        f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
-        f"mv {quote(before)}/replicated_log {quote(after)}/; then run this again",
-    )
+        return super(MasterService, step).plan(state, pending)
 
 
 @dataclass(frozen=True)
-class WorkDir(File, DependsOnFlags):
+class WorkDir(File):
     """The file that sets a master's work_dir, the directory that holds its log replica.
 
     The step fails if the replica has not been moved to the new directory. A master that starts without its replica must
@@ -236,9 +215,6 @@ class WorkDir(File, DependsOnFlags):
 
     in_force: str = field(default="", kw_only=True)
 
-    def given(self, flags: Flags) -> Step:
-        return replace(self, in_force=flags.value("work_dir") or "")
-
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change, host = super().plan(state, pending), host_of(state)
         if change is None or change.content is None:
@@ -246,48 +222,85 @@ class WorkDir(File, DependsOnFlags):
         before = self.in_force or (text_of(host, self.path) or "").partition("\n")[0]
         desired = self._bytes.decode().strip()
         if before.startswith("/") and has_replica(host, before) and not has_replica(host, desired):
-            raise _replica_left_behind(f"{self.path} is {before}, expected {desired}", before, desired)
+            raise StepFailed(
+                f"{self.path} is {before}, expected {desired}; its replica of the registry's log is in {before}",
+                f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
+                f"mv {quote(before)}/replicated_log {quote(desired)}/; then run this again",
+            )
         return change
 
 
-def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
-    """Return the steps that set the ip and hostname of a master to the address of its host (2.2.4)."""
-    directory = f"/etc/{MASTER}"
-    return File(f"{directory}/ip", f"{ip_of(host)}\n"), File(f"{directory}/hostname", f"{host.address}\n")
+def master_settings(
+    site: Site, host: HostParameters, flags: Flags, names: Collection[str] | None = None
+) -> tuple[Step, ...]:
+    """Return the steps that write a master's flags with parameters of their own: those with these `names`, or all.
 
-
-def master_settings(site: Site) -> tuple[Step, ...]:
-    """Return the steps for a master's ZooKeeper, port (2.2.5), directories and cluster name.
-
-    The port is set by PORT in /etc/default/mesos-master, as in the document. If a file `port` in /etc/mesos-master sets
-    it too, the master does not start.
+    Raises StepFailed if they cannot be put in force.
     """
-    master, cluster = site.mesos.master, f"/etc/{MASTER}/cluster"
+    desired = {name: value for name, value in desired_master(site, host).items() if names is None or name in names}
+    return _master_files(site, edits_for(desired, flags), flags, with_url="zk" in desired)
+
+
+def _master_files(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[Step, ...]:
+    guarded: list[Step] = []
+    if any(edit.name in ("quorum", "work_dir") for edit in edits):
+        quorum, work_dir, desired = (
+            flags.value("quorum") or "",
+            flags.value("work_dir") or "",
+            site.mesos.master.work_dir,
+        )
+        quorum = quorum if quorum.isdecimal() else ""
+        guarded.append(Quorum(QUORUM_FILE, f"{site.quorum}\n", work_dir=work_dir or desired, in_force=quorum))
+        guarded.append(WorkDir(f"/etc/{MASTER}/work_dir", f"{desired}\n", in_force=work_dir))
+    return written(site, edits, flags, *guarded, with_url=with_url)
+
+
+def master_start(
+    site: Site,
+    host: HostParameters,
+    flags: Flags,
+    *,
+    hosts: Hosts | None = None,
+    leaderless: bool = False,
+    configures: bool = False,
+) -> tuple[Step, ...]:
+    """Return the steps of 2.2.6. `configures`: they include those of `master_settings`. Raises StepFailed as that does.
+
+    Declared flags are written here, in one wave with the restart, so that a refused gate leaves no file behind.
+    """
+    edits = edits_for({**(desired_master(site, host) if configures else {}), **flags.declared}, flags)
     return (
-        *connection_file(site),
-        defaults(MASTER, PORT=str(master.port), ZK="`cat /etc/mesos/zk`"),
-        defaults("mesos", LOGS=quote(master.log_dir)),
-        WorkDir(f"/etc/{MASTER}/work_dir", f"{master.work_dir}\n"),
-        File(cluster, f"{site.mesos.cluster}\n") if site.mesos.cluster else Absent(cluster),
+        *_master_files(site, edits, flags, with_url=configures),
+        *drift(site, flags),
+        AllowUnitStart(MASTER),
+        master_service(site, hosts=hosts, leaderless=leaderless, host=host, edits=edits),
+        *without_slave(host),
     )
 
 
 def master_service(
-    site: Site, gate: str | None = None, consequence: str = "", *, hosts: Hosts | None = None, leaderless: bool = False
+    site: Site,
+    gate: str | None = None,
+    consequence: str = "",
+    *,
+    hosts: Hosts | None = None,
+    leaderless: bool = False,
+    host: HostParameters | None = None,
+    edits: Sequence[Edit] = (),
 ) -> ConfiguredDaemon:
     """Return the step that keeps mesos-master running with its current configuration.
 
     The step refuses to start a master without its settings, and to start or restart one if that could cost the quorum
     or corrupt the log (`MasterGuard`). `gate`: the gate that a restart needs, if any. `consequence`: the text that the
     gate shows. `hosts`: open connections to the masters, for these checks. `leaderless`: no master led before this
-    change, so a missing leader does not prevent a restart.
+    change, so a missing leader does not prevent a restart. `host`: the master whose flags are declared (default: the
+    first). `edits`: what earlier steps write.
     """
-
-    def files(host: HostParameters) -> Sequence[Step]:
-        return files_among((quorum(site), *identity(site, host), *master_settings(site)))
-
-    step = daemon(site, MASTER, files(site.having("mesos_master")[0]), partial(MasterService, quorum=site.quorum))
-    guard = UpgradeOrder(site, "mesos_master", hosts, MasterGuard(site, files, hosts, leaderless))
+    host = host or site.having("mesos_master")[0]
+    step = daemon(site, MASTER, host, edits, partial(MasterService, quorum=site.quorum))
+    guard = UpgradeOrder(
+        site, "mesos_master", hosts, MasterGuard(site, partial(master_settings, site), hosts, leaderless)
+    )
     return replace(step, gate=gate, consequence=consequence, guard=guard, has_guards=True)
 
 
@@ -295,16 +308,24 @@ def master_service(
 
 
 def slave_service(
-    site: Site, host: HostParameters, *, hosts: Hosts | None = None, observe: Observer | None = None
+    site: Site,
+    host: HostParameters,
+    *,
+    hosts: Hosts | None = None,
+    observe: Observer | None = None,
+    edits: Sequence[Edit] = (),
 ) -> ConfiguredDaemon:
     """Return the step that keeps mesos-slave running with its current configuration.
 
     With KillMode=process the executors continue to run during a restart, and the slave reconnects to them; `roll_out`
     checks that they did. The step refuses to start a slave without its settings, without a leader, or with settings
-    that need a reset. `hosts` and `observe` are those of `SlaveGuard`.
+    that need a reset. `hosts` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
     """
-    files = slave_settings(site, host, docker=True)
-    # Its containerizers depend on whether Docker is installed.
-    required = [step for step in files_among(files) if not step.path.endswith("/containerizers")]
+
+    def required(member: HostParameters, flags: Flags) -> Sequence[Step]:
+        desired = dict(desired_slave(site, member, docker=True))
+        del desired["containerizers"]  # they depend on whether Docker is installed
+        return written(site, edits_for(desired, flags), flags)
+
     guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
-    return replace(daemon(site, SLAVE, files), guard=guard, has_guards=True)
+    return replace(daemon(site, SLAVE, host, edits), guard=guard, has_guards=True)

@@ -18,7 +18,7 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.fitting import RefusedSettings
+from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import install

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 
 import pytest
+from daemon_settings import first_settings, new
 from fake_slaves import SITE, FakeSlaves
 from loopback import Loopback, Request, answer
 from mesos_payloads import payload
@@ -60,7 +61,7 @@ def test_the_packaging_follows_from_the_version_unless_it_is_given(parameters: s
 def test_no_step_uses_the_files_that_apaches_slave_ignores(monkeypatch: pytest.MonkeyPatch) -> None:
     host = APACHE.hosts[0]
     service = mesos.slave_service(APACHE, host)
-    all_steps = *mesos.slave_settings(APACHE, host, docker=True), *mesos.drift(APACHE, mesos.SLAVE), service
+    all_steps = *first_settings(APACHE, mesos.SLAVE), *mesos.drift(APACHE, new(APACHE, mesos.SLAVE)), service
     asked = [fact for step in all_steps for fact in step.needed_facts]
     model, answer_of = MesosHost().daemon(mesos.SLAVE).register("a-S0", "/tmp/mesos"), MesosHost.answer
     monkeypatch.setattr(MesosHost, "answer", lambda model, fact: asked.append(fact) or answer_of(model, fact))

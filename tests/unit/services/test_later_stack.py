@@ -23,7 +23,7 @@ from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.apps import differences, dropped_fields, without_fields
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos.chapter import MesosMasters
-from runbook.services.mesos.flags import MASTER, flag_source
+from runbook.services.mesos.flags import MASTER
 from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
 
 PAYLOADS = Path(__file__).parents[2] / "payloads" / "later-stack"
@@ -40,8 +40,7 @@ def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pyt
     monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, host.facts())})
     later = site(more="mesos: {version: 1.11.0-1.el7}")
     monkeypatch.setattr(MesosMasters, "members", Hosts(later, ()))
-    fit = MesosMasters(later)._fitting()
-    (step,) = fit(later.hosts[0], [ForeignFlags(flag_source(MASTER, later))])
+    (step,) = MesosMasters(later)._by_host(lambda _, flags: [ForeignFlags(flags.source)])(later.hosts[0])
     assert step.plan(state) is None
 
 

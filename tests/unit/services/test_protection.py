@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from adopted_hosts import discovery, replacing
 from certificates import Authority
+from daemon_settings import first_settings, new
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 from local_host import LocalHost
 from loopback import Loopback, Request, answer
@@ -198,7 +199,7 @@ def test_a_digest_is_not_removed(host: LocalHost, tmp_path: Path) -> None:
         host.plan(url_file(str(tmp_path / "zk"), "zk://h:2181/mesos", "mesos.zk_digest"))
     (tmp_path / "marathon").write_text('export MARATHON_ZK="zk://a:secret@h:2181/marathon"\n')
     ours = site(marathon={"version": "1.8.222-1.el7"})
-    (step,) = marathon_steps.settings(ours, ours.hosts[0])
+    (step,) = first_settings(ours, "marathon")
     with pytest.raises(StepFailed, match=r"set marathon\.zk_digest"):
         host.plan(UrlVariables(str(tmp_path / "marathon"), step.lines, step.parameters))
 
@@ -221,11 +222,14 @@ def test_daemons_that_report_their_digest_have_the_desired_url() -> None:
     ],
 )
 def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(model: ModelHost) -> None:
-    step = marathon_steps.drift(site(marathon={"credentials": LOGIN}))[0]
+    ours = site(marathon={"credentials": LOGIN})
+    step = marathon_steps.drift(ours, new(ours, "marathon"))[0]
     assert model.plan(step) is None
     with pytest.raises(StepFailed, match="would let anyone in"):
         install_marathon(ModelHost(), {"hostname": "node1"}).plan(step)
-    assert not any(isinstance(step, AsksForCredentials) for step in marathon_steps.drift(site()))
+    assert not any(
+        isinstance(step, AsksForCredentials) for step in marathon_steps.drift(site(), new(site(), "marathon"))
+    )
 
 
 def master(flags: dict[str, str], *unit: str, **variables: str) -> ModelHost:
@@ -248,7 +252,8 @@ def master(flags: dict[str, str], *unit: str, **variables: str) -> ModelHost:
     ],
 )
 def test_a_master_must_be_protected_after_its_next_start(model: ModelHost, protected: bool) -> None:
-    step = mesos_steps.drift(site(mesos={"credentials": LOGIN}), "mesos-master")[0]
+    ours = site(mesos={"credentials": LOGIN})
+    step = mesos_steps.drift(ours, new(ours, "mesos-master"))[0]
     with nullcontext() if protected else pytest.raises(StepFailed, match="would let anyone in"):
         assert model.plan(step) is None
 

@@ -26,7 +26,11 @@ AFTER_CRASH = Service("x").change({"state": ("activating (auto-restart)", "activ
 def test_each_daemon_waits_before_it_is_interrupted(change: Change, waits: bool) -> None:
     with marathon_site() as (site, fake):
         fake.deployments = [{"id": "d7", "affectedApps": ["/web"]}]
-        guards = MemberGuard(site), MasterGuard(site, lambda _: ()), marathon.service(site, site.hosts[0]).preconditions
+        guards = (
+            MemberGuard(site),
+            MasterGuard(site, lambda *_: ()),
+            marathon.service(site, site.hosts[0]).preconditions,
+        )
         for guard in guards:
             outcomes = [claim.probe() for claim in guard("node1", change) if claim.claim == CLAIM]
             assert [(outcome.holds, outcome.text) for outcome in outcomes] == [(False, "running: d7 of /web")] * waits

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 import scripts_sent
 from centos7_lint import commands
+from daemon_settings import first_settings
 from local_host import LocalHost, write_program
 from model_host import ModelHost
 from model_system import GB, disk
@@ -25,7 +26,6 @@ from runbook.remote.hosts import Output
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.start_script import Shell
 from runbook.services.common.host_data import host_data
-from runbook.services.mesos.configuration import slave_settings
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.mysql.host import shares
 from runbook.services.mysql.steps import mysql_app
@@ -118,7 +118,7 @@ def output_of(text: str) -> Output:
 
 
 def test_the_wrapper_of_mesos_and_its_reader_get_the_log_directory(site: Site, host: LocalHost, tmp_path: Path) -> None:
-    steps = slave_settings(site, site.hosts[0], docker=False)
+    steps = first_settings(site, "mesos-slave")
     [step] = [step for step in steps if isinstance(step, Lines) and step.path == "/etc/default/mesos"]
     file = tmp_path / "mesos"
     file.write_text("LOGS=/var/log/mesos\n")

@@ -10,13 +10,14 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree, text_of
-from runbook.facts.system import HelpText
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.ssh.shell import quote
-from runbook.services.common.daemon.flags import FlagSource, flag_of_file
+from runbook.services.common.daemon.flags import FlagSource
+from runbook.services.common.daemon.launch import Launch
 from runbook.steps.files import put_away
 
 RPM_LEFTOVERS = (".rpmnew", ".rpmsave", ".rpmorig")
+_ASSIGNMENT = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Z][A-Z0-9_]*)=(.*)")
 
 
 @dataclass(frozen=True)
@@ -63,46 +64,45 @@ class FlagDirectory(Step):
                 f"{paths}: not a flag of {program}, which treats every file there as a flag and would not start",
                 f"move it elsewhere: mv {quote(f'{self.directory}/{unknown[0]}')} /root/",
             )
-        for message, hint in self._wrong_variables(host, {flag_of_file(name): name for name in files}):
+        for message, hint in self._wrong_variables(host, {self._flag(name): name for name in files}):
             raise StepFailed(message, hint)
         if not leftovers:
             return None
         diff = "".join(f"-{self.directory}/{name} (left by rpm; a backup is kept)\n" for name in leftovers)
         return Change("move leftovers of rpm to the backup", diff, actions=leftovers)
 
+    def _flag(self, file: str) -> str:
+        return self.source.switch(file[1:])[0] if file.startswith("?") else file
+
     def _is_unknown(self, host: HostFacts, name: str) -> bool:
         """Return whether the program is known to lack the flag of a file. It is not asked for the runbook's own."""
         if self.known:
             return name.removeprefix("?") not in self.known
-        flag = name.removeprefix("?").removeprefix("no-")
-        usage = None if flag in self.source.own else host.value(HelpText(self.source.unit))
-        return usage is not None and f"--{flag}=" not in usage and f"--[no-]{flag} " not in usage
-
-    def _assigned(self, host: HostFacts) -> Iterator[tuple[str, str]]:
-        """Yield each variable in the files of variables, with its file."""
-        value = "" if self.source.separate else "."  # mesos-init-wrapper ignores empty variables
-        for path in self.source.defaults:
-            for name in re.findall(
-                rf"(?m)^[ \t]*(?:export[ \t]+)?([A-Z][A-Z0-9_]*)={value}", text_of(host, path) or ""
-            ):
-                yield name, path
+        flag = self._flag(name).removeprefix("no-")
+        known = None if flag in self.source.own else self.source.switches(host, Launch(self.source.unit))
+        return known is not None and flag not in known
 
     def _wrong_variables(self, host: HostFacts, files: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         """Yield a message and a hint for each variable that keeps the program from starting."""
-        for variable, default in self._assigned(host):
-            flag = self.source.flag_of(variable)
-            place, remove = f"{variable} in {default}", f"remove {variable} from {default}"
-            if flag is None:
-                continue
-            if self.known and flag not in self.known:
-                yield f"{place}: not a flag of {self.source.unit}, which would not start", remove
-            elif flag in files or flag in self.written:
-                path = f"{self.directory}/{files.get(flag, flag)}"
-                message = f"{path} and {place} both set --{flag}: {self.source.unit} would not start"
-                if f"{default}:{variable}" in self.source.own_variables:
-                    yield message, f"remove {path}: the runbook sets {variable}"
-                else:
-                    yield message, remove if flag in self.source.own else f"{remove}, or remove the file"
+        source = self.source
+        for default in source.defaults:
+            for variable, value in _ASSIGNMENT.findall(text_of(host, default) or ""):
+                if (option := source.flag_of(variable, value)) is None:
+                    continue
+                flag, place, remove = (
+                    source.switch(option)[0],
+                    f"{variable} in {default}",
+                    f"remove {variable} from {default}",
+                )
+                if self.known and option not in self.known:
+                    yield f"{place}: not a flag of {source.unit}, which would not start", remove
+                elif flag in files or flag in self.written:
+                    path = f"{self.directory}/{files.get(flag, flag)}"
+                    message = f"{path} and {place} both set --{flag}: {source.unit} would not start"
+                    if flag in source.own and source.home(flag, None).origin == place:
+                        yield message, f"remove {path}: the runbook sets {variable}"
+                    else:
+                        yield message, remove if flag in source.own else f"{remove}, or remove the file"
 
     def script(self, change: Change) -> str:
         return f"set -e\n{put_away(*(f'{self.directory}/{name}' for name in change.actions))}"

@@ -1,17 +1,10 @@
-"""A daemon's flags and variables: as configured for its start script, and as seen in its running process.
+"""A daemon's flags and variables: those of its running process, and those of its next start.
 
-The packages of Mesos and Marathon start their daemons with a script that builds the command line from the files of a
-directory and from the variables in /etc/default. So any file there changes the daemon at its next start, and a process
-may run with flags that no file contains any more.
-
-Other tools start them with units and wrappers of their own (launch.py). `Flags.effective` and `Flags.upcoming` are the
-flags from all these places, in the program's order of precedence.
+Any file that its packaging reads (flag_source.py) changes the daemon at its next start, and a process may run with
+flags that no file contains any more.
 
 `ForeignFlags` reports flags and variables that no parameter names; `ConfiguredDaemon` (steps.py) restarts a process
-whose flags differ from those in its files; `FlagDirectory` (flag_directory.py) refuses flags that keep a daemon from
-starting.
-
-Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; Marathon's bin/marathon-framework; proc(5).
+whose flags differ from those in its files; writing.py puts the desired ones there.
 """
 
 from __future__ import annotations
@@ -28,16 +21,18 @@ from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.flag_source import ZK_FILE as ZK_FILE
 from runbook.services.common.daemon.flag_source import ConfiguredFlag as ConfiguredFlag
+from runbook.services.common.daemon.flag_source import Edit, is_variable
 from runbook.services.common.daemon.flag_source import FlagSource as FlagSource
-from runbook.services.common.daemon.flag_source import masked_word as masked_word
-from runbook.services.common.daemon.flag_source import normalized
-from runbook.services.common.daemon.hiding import hidden, shown
+from runbook.services.common.daemon.hiding import is_secret, shown
 from runbook.services.common.daemon.launch import Launch
-from runbook.services.common.daemon.start_script import UNKNOWN, Shell
-from runbook.services.common.daemon.unit_file import split_words
+from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
+from runbook.services.common.daemon.start_script import UNKNOWN
+from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.site import HostParameters
+from runbook.site.declared_rules import why_refused
 from runbook.steps.units import ReportOnlyStep
 
 ACTIVATE = "activate-foreign-flags"
@@ -45,9 +40,6 @@ ACTIVATE = "activate-foreign-flags"
 
 DROP = "drop-settings"
 """The gate before a restart after which a daemon lacks a setting that its process has."""
-
-_VITAL = ("work_dir", "quorum", "zk", "master")
-"""The flags without which a daemon does not find its state or its cluster."""
 
 _SETTINGS = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
 """Variables that configure these daemons without being flags."""
@@ -57,36 +49,37 @@ _SHELL_VARIABLES = frozenset(
 )
 """Variables that a file may extend (`PATH=$PATH:…`). They are not compared: their earlier value is unknown."""
 
+_MANAGER = "systemctl set-environment"
+
 
 @dataclass(frozen=True)
 class Flags:
-    """The flags and variables of one daemon on one host, both in its files and in its running process.
+    """The settings of one daemon on one host: `running`, `upcoming`, and those that the parameters have `declared`.
 
-    `running` and `environment` are the flags and variables of the process. Both are None if there is no process, or if
-    the unit does not use the start script, so that the files have no effect. `effective` covers that case too.
+    A flag has its name without dashes, whether a file, a variable or a command line sets it.
     """
 
     source: FlagSource
-    configured: Mapping[str, ConfiguredFlag]
-    variables: tuple[ConfiguredFlag, ...]
-    """All assignments in the files of variables; the last assignment to a name takes effect."""
-    running: Mapping[str, str] | None
-    environment: Mapping[str, str] | None = field(repr=False)
-    manager: tuple[str, ...]
-    """Variables that `systemctl set-environment` passes to every unit."""
-    unit_environment: str = field(repr=False)
-    open_files: str
-    sourced: bool
-    """Whether the next start reads the files of variables, and a shell can parse them."""
-    launch: Launch = field(default_factory=lambda: Launch("the daemon", "it was not read"))
+    launch: Launch
+    assigned: tuple[ConfiguredFlag, ...] = ()
+    """The settings of the next start in all their places; the last of a name wins."""
+    is_parsed: bool = True
+    """Whether a shell can parse the files of variables."""
     unterminated: tuple[str, ...] = ()
     """The files of flags that lack a final newline."""
+    references: tuple[str, ...] = ()
+    """The `file://` values in the files of flags."""
     lacks_directory: bool = False
     """Whether the daemon is installed, and the directory of flags was removed."""
+    is_enabled: bool = False
+    """Whether the daemon starts at boot."""
     mesos_url: str = field(default="", repr=False)
     """The content of `ZK_FILE`."""
     host: HostParameters | None = field(default=None, repr=False, compare=False)
     """The host of the daemon, if the reader knows it."""
+    declared: DesiredSettings = field(default_factory=dict)
+    hostname: str | None = None
+    """The name under which a slave is registered, if that is known."""
 
     @classmethod
     def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:
@@ -97,9 +90,9 @@ class Flags:
         return daemons
 
     @classmethod
-    def unread(cls, source: FlagSource, problem: str) -> Flags:
-        """Return the flags of a daemon that could not be read because of `problem`."""
-        return cls(source, {}, (), None, None, (), "", "", False, Launch(source.unit, problem))
+    def unread(cls, source: FlagSource, problem: str = "") -> Flags:
+        """Return the flags of a daemon that could not be read because of `problem`; without one, of a new host."""
+        return cls(source, Launch(source.unit, problem))
 
     @classmethod
     def read(cls, source: FlagSource, host: HostFacts, pending: frozenset[str] = frozenset()) -> Flags:
@@ -119,39 +112,141 @@ class Flags:
         launch = source.query.read(host, texts={file.path: file.text for file in files})
         if launch.problem:
             return cls.unread(source, launch.problem)
-        launch = replace(launch, newer=launch.newer | pending)
-        process = launch.process if _uses_script(source, launch) else None
-        words = process.arguments if process and not source.variables_only else ()
-        if process and not (process.environment if source.variables_only else any(map(_is_flag, words))):
-            process = None  # it is still the start script
-        running = _running(words, separate=source.separate) if process else None
-        variables = source.variables_in(launch.files, launch.absent)
-        if running is not None:
-            variables = tuple(_with_running_values(source, launch, variables, running))
-        are_scripts = all(host.need(IsShellScript(path)) for path in source.scripts if path in launch.files)
-        owner = launch.process.unit if launch.process else ""
-        unit = host.value(Unit(owner or source.unit)) or NO_UNIT
+        process, start = launch.process, launch.next_start
+        # The runbook's drop-in only adds variables, so a wrapper still computes the same values.
+        unchanged = bool(process and process.unit) and launch.newer <= {source.drop_in}
+        launch = replace(launch, newer=launch.newer | pending, unchanged=unchanged)
         has_directory = not source.directory or host.value(FileTree(source.directory)) is not None
-        return cls(
+        is_blocked = any(path.endswith("/unconfigured.conf") for path in launch.unit_files)
+        flags = cls(
             source,
-            _configured(source, host, (*_inherited(source, launch), *variables)),
-            variables,
-            running,
-            process.environment if process else None,
-            tuple(name for name in launch.manager if re.fullmatch(f"({source.prefix}|LD_).+|{_SETTINGS}", name)),
-            unit.properties.get("Environment", ""),
-            launch.process.open_files if launch.process else "",
-            _uses_script(source, launch) and are_scripts,
             launch,
-            tuple(file.path for file in files if "\n" not in file.text),
-            not has_directory and launch.next_start is not None,
-            (text_of(host, ZK_FILE) or "").partition("\n")[0],
+            is_parsed=all(host.need(IsShellScript(path)) for path in source.scripts if path in launch.files),
+            unterminated=tuple(file.path for file in files if "\n" not in file.text),
+            references=tuple(file.text for file in files if file.text.startswith("file://")),
+            lacks_directory=not has_directory and start is not None,
+            is_enabled=(host.value(Unit(source.unit)) or NO_UNIT).enablement == "enabled" and not is_blocked,
+            mesos_url=(text_of(host, ZK_FILE) or "").partition("\n")[0],
         )
+        if process and not process.unit and start is None:
+            return flags
+        assigned = list(source.on(launch).assigned(host, launch))
+        last = {(flag.name, flag.origin): flag for flag in assigned}
+        places = [flags._resolved(flag) for flag in assigned if last[flag.name, flag.origin] is flag]
+        return replace(flags, assigned=tuple(flags._with_computed(places)))
+
+    def _resolved(self, flag: ConfiguredFlag) -> ConfiguredFlag:
+        """Replace `file://PATH` by the content of the file, in the flags that have parameters of their own."""
+        if flag.name not in self.source.own or not flag.value.startswith("file://"):
+            return flag
+        content = self.launch.files.get(flag.value.removeprefix("file://"), UNKNOWN)
+        return self.source.flag(flag.name, content.strip(), flag.origin, flag.variable)
+
+    def _with_computed(self, assigned: Sequence[ConfiguredFlag]) -> Iterator[ConfiguredFlag]:
+        """Yield the settings. One like `IP=$(hostname -i)` gets the value of the process while no file has changed."""
+        last, start = {flag.name: flag for flag in assigned}, self.launch.next_start
+        for flag in assigned:
+            running = self.running.get(flag.name)
+            if running and not flag.is_known and flag is last[flag.name] and self._is_computed_again(flag):
+                yield replace(flag, value=running.value, option=running.option)
+            else:
+                yield flag
+        for name, running in self.running.items():
+            if start and running.is_flag and name not in last and self.launch.keeps(running.value, None):
+                yield replace(running, origin=start.place, variable="")
+
+    def _is_computed_again(self, flag: ConfiguredFlag) -> bool:
+        """Return whether neither the file of a setting nor one that it reads has changed since the process started."""
+        if not (self.uses_script and flag.path in self.source.defaults):
+            return self.launch.unchanged
+        text = self.launch.files.get(flag.path, "")
+        inputs = {flag.path, *(path for path in self.launch.files if path in text)}
+        if not re.search(rf"\b{flag.variable}=.*{ZK_FILE}", text):  # the package's own line names it for the URL alone
+            inputs.discard(ZK_FILE)
+        return inputs.isdisjoint(self.launch.newer)
+
+    # the mappings
+
+    @cached_property
+    def running(self) -> Mapping[str, ConfiguredFlag]:
+        """The settings of the process. Empty if none runs, it is still the start script, or it shows no flag."""
+        process = self.launch.process
+        if process is None or re.fullmatch(r"(.*/)?(ba|da)?sh", "".join(process.arguments[:1])):
+            return {}
+        settings = {flag.name: self._resolved(flag) for flag in self.source.of_process(process)}
+        return settings if any(flag.is_flag for flag in settings.values()) else {}
+
+    @cached_property
+    def upcoming(self) -> Mapping[str, ConfiguredFlag]:
+        """The settings of the next start. A value may contain `UNKNOWN`."""
+        return {flag.name: flag for flag in self.assigned}
+
+    @cached_property
+    def effective(self) -> Mapping[str, ConfiguredFlag]:
+        """The flags of the process, or those of the next start if none runs. Raises StepFailed if they are unknown."""
+        if not self.running:
+            self.require_known()
+        alike = {name: flag for name, flag in self.upcoming.items() if not self.running or self._is_running(flag)}
+        return {name: flag for name, flag in {**self.running, **alike}.items() if flag.is_flag}
+
+    def after(self, edits: Iterable[Edit]) -> Flags:
+        """Return the daemon as it is once these edits are made."""
+        assigned = list(self.assigned)
+        for edit in edits:
+            assigned = [flag for flag in assigned if flag.origin.rstrip("/") != edit.origin]
+            if edit.value is not None and is_variable(edit.name):
+                assigned.append(self.source.variable(edit.name, edit.value, edit.path))
+            elif edit.value is not None:
+                assigned.append(self.source.flag(edit.name, edit.value, edit.origin, edit.variable))
+        return replace(self, assigned=tuple(assigned))
+
+    def changes(self, edits: Iterable[Edit]) -> list[SettingChange]:
+        """Return what a start after these edits changes. A daemon that has never run has nothing to change."""
+        has_run = self.running or (self.is_enabled and self.source.znodes.keys() <= self.upcoming.keys())
+        before, after = self.running or self.upcoming, self.after(edits).upcoming
+        changes = []
+        for name in dict.fromkeys((*after, *before)) if has_run else ():
+            old, new = before.get(name), after.get(name)
+            if not (old and new and self.source.same(name, old.value, new.value)):
+                changes.append(SettingChange(name, old, new))
+        return changes
+
+    # single values
+
+    def value(self, name: str) -> str | None:
+        """Return the effective value of a flag; None if nothing sets it. Raises StepFailed if that is unknown."""
+        flag, start = self.effective.get(name), self.launch.next_start
+        is_read = start is None or (start.complete and self.source.query.recognises(start.arguments[0]))
+        is_open = not flag.is_known if flag else not (self.running or is_read)
+        if is_open and start:
+            message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
+            raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
+        return flag.value if flag else None
+
+    def running_value(self, name: str) -> str | None:
+        """Return the value of a flag in the process; None if none runs, or it does not show that flag."""
+        return self.running[name].value if name in self.running else None
+
+    def next_value(self, name: str) -> str | None:
+        """Return the value of a flag at the next start; None if it has none, or an unknown one."""
+        if flag := self.upcoming.get(name):
+            return flag.value if flag.is_known else None
+        return self.source.fallback(name, self.mesos_url) if self.uses_script and self.mesos_url else None
+
+    def is_computed(self, name: str) -> bool:
+        """Return whether a file of variables sets a flag of the next start to a value that only a run would show."""
+        flag = self.upcoming.get(name)
+        return flag is not None and not flag.is_known and flag.path in self.source.defaults
+
+    def _is_running(self, flag: ConfiguredFlag) -> bool:
+        return self.running_value(flag.name) == flag.value
+
+    # how the daemon is started
 
     @property
     def uses_script(self) -> bool:
         """Whether the next start reads the package's files. So will that of a daemon that is not installed yet."""
-        return _uses_script(self.source, self.launch)
+        return self.source.on(self.launch) is self.source
 
     @property
     def elsewhere(self) -> str:
@@ -167,7 +262,7 @@ class Flags:
     def require_known(self) -> None:
         """Raise StepFailed if the daemon or its files of variables could not be read."""
         self.launch.require_known()
-        if self.uses_script and self.variables and not self.sourced:
+        if self.uses_script and not self.is_parsed:
             files = " or ".join(self.source.defaults)
             message = f"could not determine the settings of {self.source.unit}: a shell cannot read {files}"
             raise StepFailed(message, "correct the file; `sh -n FILE` shows errors of syntax")
@@ -184,98 +279,10 @@ class Flags:
         files = self.launch.files
         unread = () if self.uses_script else self.source.defaults
         texts = [text for file, text in files.items() if file not in unread]
-        texts += [flag.word for flag in self.configured.values() if self.uses_script]
+        texts += self.references if self.uses_script else ()
         return not files or any(re.search(rf"(?m)^[^#\n]*{re.escape(path)}", text) for text in texts)
 
-    def value(self, name: str) -> str | None:
-        """Return the effective value of a flag; None if nothing sets it. Raises StepFailed if that is unknown."""
-        flag, start = self.effective.get(name), self.launch.next_start
-        is_read = start is None or (start.complete and self.source.query.recognises(start.arguments[0]))
-        is_open = UNKNOWN in flag.value if flag else not (self._of_process or is_read)
-        if is_open and start:
-            message = f"could not determine --{name} of {self.source.unit} without running {start.place}"
-            raise StepFailed(message, "write the value there as plain text, or start the daemon by hand")
-        return flag.value if flag else None
-
-    def running_value(self, name: str) -> str | None:
-        """Return the value of a flag in the process; None if none runs, or it does not show that flag."""
-        flag = self._of_process.get(name)
-        return flag.value if flag else None
-
-    @cached_property
-    def effective(self) -> Mapping[str, ConfiguredFlag]:
-        """The flags of the process by name, or those of the next start if none runs. Raises StepFailed if unknown."""
-        if not self._of_process:
-            self.require_known()
-            return self.upcoming
-        alike = {name: flag for name, flag in self.upcoming.items() if self._is_running(flag)}
-        return {**self._of_process, **alike}
-
-    def _is_running(self, flag: ConfiguredFlag) -> bool:
-        running = self._of_process.get(flag.name)
-        return running is not None and normalized(running.word).rstrip("=") == normalized(flag.word).rstrip("=")
-
-    @cached_property
-    def _of_process(self) -> Mapping[str, ConfiguredFlag]:
-        process = self.launch.process
-        if process is None:
-            return {}
-        environment = dict(process.environment)
-        if passed_as := self.source.passed_as:
-            for name in [name for name in environment if name.startswith(passed_as)]:
-                environment[self.source.prefix + name.removeprefix(passed_as)] = environment.pop(name)
-        variables = (_variable(name, value, "its environment") for name, value in environment.items())
-        return self._resolved(self._of_variables(variables) | self._of_words(process.arguments, "its command line"))
-
-    @cached_property
-    def upcoming_variables(self) -> Mapping[str, ConfiguredFlag]:
-        """The variables of the next start, by name."""
-        variables = (*_inherited(self.source, self.launch), *(self.variables if self.uses_script else ()))
-        return {item.name: _variable(item.name, item.value, item.source) for item in variables}
-
-    @cached_property
-    def upcoming(self) -> Mapping[str, ConfiguredFlag]:
-        """The flags of the next start, by name. A value may contain `UNKNOWN`."""
-        source, launch, start = self.source, self.launch, self.launch.next_start
-        if launch.process and not launch.process.unit and start is None:
-            return {}
-        flags = self._of_variables(self.upcoming_variables.values())
-        if self.uses_script:
-            options = re.sub(r"(?m)^\s*(#|-[DJ]).*", "", launch.files.get(source.options, ""))
-            for name, flag in self._of_words(split_words(options), source.options).items():
-                flags[name] = replace(flag, word=f"--{name}={hidden(name, flag.value)}") if flag.value else flag
-            flags |= self.configured
-        if start is None:
-            return self._resolved(flags)
-        if not (self.uses_script and source.variables):  # mesos-init-wrapper passes no arguments on
-            flags |= self._of_words(start.arguments, start.place)
-        for name, running in self._of_process.items():  # an unchanged wrapper computes the same values again
-            found = flags.get(name)
-            if (found is None or UNKNOWN in found.word) and launch.keeps(running.word, found.word if found else None):
-                flags[name] = replace(found or ConfiguredFlag(name, "", start.place), word=running.word)
-        return self._resolved(flags)
-
-    @cached_property
-    def duplicates(self) -> frozenset[str]:
-        """The flags that the start script takes both from a file and from a variable."""
-        of_variables = {self.source.flag_of(item.name) for item in self.upcoming_variables.values() if item.value}
-        return frozenset(name for name, flag in self.configured.items() if not flag.variable and name in of_variables)
-
-    def _of_variables(self, variables: Iterable[ConfiguredFlag]) -> dict[str, ConfiguredFlag]:
-        named = ((self.source.read_as_flag(item.name), item) for item in variables)
-        return {name: replace(item, name=name, word=f"--{name}={item.value}") for name, item in named if name}
-
-    def _of_words(self, words: Iterable[str], place: str) -> dict[str, ConfiguredFlag]:
-        given = _running(tuple(words), separate=self.source.separate or self.source.variables_only)
-        return {name: ConfiguredFlag(name, word, place) for name, word in given.items()}
-
-    def _resolved(self, flags: dict[str, ConfiguredFlag]) -> dict[str, ConfiguredFlag]:
-        """Replace `file://PATH` by the content of the file, in the flags that the runbook writes."""
-        for name, flag in flags.items():
-            if name in self.source.own and flag.value.startswith("file://"):
-                content = self.launch.files.get(flag.value.removeprefix("file://"), UNKNOWN)
-                flags[name] = replace(flag, word=f"--{name}={content.strip()}")
-        return flags
+    # what a restart loses
 
     def lost(self, managed: frozenset[str] = frozenset()) -> list[str]:
         """Describe the settings of the process that its next start would lack. Raises StepFailed if that is unknown.
@@ -286,102 +293,85 @@ class Flags:
         process, start = self.launch.process, self.launch.next_start
         if process is None:
             return []
-        lost = [
-            flag.masked_word for name, flag in self._of_process.items() if name not in managed and self._is_lost(flag)
-        ]
+        flags = (flag for flag in self.running.values() if flag.is_flag and flag.name not in managed)
+        lost = [flag.masked_option for flag in flags if self.loses(flag.name)]
         names = {name for name in process.environment if re.fullmatch(_SETTINGS, name)}
-        names -= managed | self.upcoming_variables.keys()
+        names -= managed | self.upcoming.keys()
         runs_java = start is not None and start.arguments[0].endswith("java")
         others = self.launch.lost("|".join(names), options=runs_java)
         is_packaged = self.uses_script and not (start and start.place.startswith("/etc/"))
         # An upgrade of the package may change the user.
         return lost + [text for text in others if not text.startswith(("--", "user ") if is_packaged else "--")]
 
-    def _is_lost(self, flag: ConfiguredFlag) -> bool:
-        """Return whether the next start lacks a flag. Another value is no loss, unless it leaves the state behind."""
-        upcoming = self.next_value(flag.name)
+    def holds_state(self, name: str) -> bool:
+        """Return whether the daemon needs a flag to find its state or its cluster. A registration can be reset."""
+        return cost_of(self.source.role, name) is Cost.IDENTITY and name not in self.source.registered
+
+    def loses(self, name: str) -> bool:
+        """Return whether the next start lacks a running flag. Another value is a loss only if it `holds_state`."""
+        running, upcoming = self.running[name].value, self.next_value(name)
         if upcoming is None:  # a variable of the start script may have a value that is not known
-            return flag.name in _VITAL or not (self.uses_script and self.is_computed(flag.name))
-        if flag.name not in _VITAL or self.source.same(flag.name, flag.value, upcoming):
+            return self.holds_state(name) or not (self.uses_script and self.is_computed(name))
+        if not self.holds_state(name) or self.source.same(name, running, upcoming):
             return False
-        return _znodes(flag.value).isdisjoint(_znodes(upcoming))  # members may join and leave
+        old, new = ZkUrl.parse(running), ZkUrl.parse(upcoming)  # members may join and leave
+        return not (old and new and old.path == new.path and set(old.members) & set(new.members))
 
-    def is_computed(self, name: str) -> bool:
-        """Return whether a file of variables sets a flag of the next start to a value that only a run would show."""
-        flag = self.upcoming.get(name)
-        return flag is not None and UNKNOWN in flag.word and flag.source.endswith(self.source.defaults)
-
-    def next_value(self, name: str) -> str | None:
-        """Return the value of a flag at the next start; None if it has none, or an unknown one."""
-        if flag := self.upcoming.get(name):
-            return None if UNKNOWN in flag.word else flag.value
-        if self.uses_script and self.source.separate and self.mesos_url:  # the fallback of Marathon's start script
-            return {"master": self.mesos_url, "zk": f"{self.mesos_url.rpartition('/')[0]}/marathon"}.get(name)
-        return None
-
-    def require_vital(self, managed: frozenset[str]) -> None:
-        """Raise StepFailed if the next start lacks the work_dir, quorum or a URL of the process, unless `managed`."""
-        vital = (flag for name, flag in self._of_process.items() if name in _VITAL and name not in managed)
-        if missing := [flag.masked_word for flag in vital if self.next_value(flag.name) is None]:
-            place = self.launch.next_start.place if self.launch.next_start else "its unit"
-            message = f"a restart of {self.source.unit} would lose {', '.join(missing)}"
-            raise StepFailed(message, f"write that as plain text in {place}, then run this again")
-
-    def require_same_znode(self, name: str, desired: str) -> None:
-        """Raise StepFailed if a restart would replace the URL in a flag by an unrelated one that is not `desired`."""
-        flag = self._of_process.get(name)
-        if flag and self._is_lost(flag) and _znodes(self.next_value(name) or "").isdisjoint(_znodes(desired)):
-            message = f"a restart of {self.source.unit} would lose {flag.masked_word}"
-            raise StepFailed(message, "apply its chapter first, which writes that flag")
+    # what no parameter names
 
     def foreign(self, allowed: frozenset[str]) -> Iterator[ConfiguredFlag]:
         """Yield the flags and variables that are not set by the runbook or the package, and are not `allowed`."""
         source = self.source
-        if not self.uses_script:
-            accepted = source.own | allowed
-            yield from (flag for flag in self.upcoming.values() if accepted.isdisjoint({flag.name, flag.variable}))
-            return
-        for flag in self.configured.values():
-            if not flag.variable and flag.name not in source.own | allowed:
+        for flag in self.assigned if self.uses_script else self.upcoming.values():
+            if not self.uses_script:
+                is_foreign = flag.is_flag and flag.name not in source.own
+            elif flag.path == _MANAGER:
+                is_foreign = flag.is_flag or re.fullmatch(f"LD_.+|{_SETTINGS}", flag.name) is not None
+            elif flag.name in source.own:
+                is_foreign = flag.path in source.defaults and flag.origin != source.home(flag.name, None).origin
+            else:
+                has_effect = flag.is_flag or not (source.flag_of(flag.name) or flag.name.startswith(source.no_flags))
+                is_foreign = has_effect and source.reads(flag.path) and source.shipped.get(flag.origin) != flag.value
+            if is_foreign and not _is_among(flag, allowed):
                 yield flag
-        for variable in self.variables:
-            place = f"{variable.source}:{variable.name}"
-            known = place in source.own_variables or source.shipped.get(place) == variable.value
-            if not known and not source.ignores(variable.name) and not self._names(variable.name) & allowed:
-                yield variable
-        for name in self.manager:
-            if not self._names(name) & allowed:
-                value = (self.environment or {}).get(name, "")
-                yield ConfiguredFlag(name, f"{name}={value}", "systemctl set-environment")
 
-    def _names(self, variable: str) -> set[str]:
-        """Return the names by which parameters may allow a variable: its own, and those of its flag."""
-        return {variable, variable.removeprefix(self.source.prefix).lower(), self.source.flag_of(variable) or variable}
+    def declarable(self, host: HostFacts) -> dict[str, str]:
+        """Return what the daemon has beyond the runbook's own flags, as `flags` of a parameter file.
 
-    def in_force(self, item: ConfiguredFlag) -> bool | None:
+        Left out: secrets, computed values, what the program lacks, and what is not in force. Raises FactUnknown.
+        """
+        known, names = self.source.switches(host, self.launch), {flag.name for flag in self.foreign(frozenset())}
+        values = {}
+        for name, flag in self.upcoming.items():
+            is_variable_setting = re.fullmatch(_SETTINGS, name) or (name == "ULIMIT" and name in names)
+            is_setting = name in (known or ()) if flag.is_flag else is_variable_setting
+            text = self.launch.files.get(flag.path, "")
+            is_computed = not flag.is_known or re.search(rf"(?m)^[^#\n]*\b{flag.variable or name}[= ].*[$`]", text)
+            is_plain = not (is_computed or is_secret(name) or why_refused(self.source.role, name, flag.value))
+            if is_setting and is_plain and name not in self.source.own and self.in_force(flag) is not False:
+                values[name] = flag.value
+        return values
+
+    # the process and its files
+
+    def in_force(self, flag: ConfiguredFlag) -> bool | None:
         """Return whether the process runs with this value of a flag or variable; None if that cannot be determined."""
-        if not self.uses_script:
-            return self._is_running(item) if self._of_process else None
-        if self.running is None or self.environment is None:
+        process = self.launch.process
+        if process is None or not self.running or flag.name in _SHELL_VARIABLES:
             return None
-        if UNKNOWN in item.word:
-            return _is_computed_again(item, self.launch)
-        if item.word.startswith("--"):
-            return normalized(self.running.get(item.name, "")) == normalized(item.word)
-        if flag := self.source.flag_of(item.name):
-            return normalized(self.running.get(flag, "").partition("=")[2]) == item.value
-        if item.name == "ULIMIT":
-            limit = _open_files(item.value)
-            return limit == self.open_files if limit else None
-        if item.name in _SHELL_VARIABLES or (item.name not in self.environment and not self._exports):
-            return None
-        return normalized(self.environment.get(item.name, "")) == item.value
-
-    @cached_property
-    def _exports(self) -> bool:
-        """Whether the start script exports the variables in its files; assumed if the process has any of them."""
-        names = {variable.name for variable in self.variables} - _SHELL_VARIABLES
-        return not names.isdisjoint(self.environment or {})
+        if not flag.is_known:
+            return self._is_computed_again(flag)
+        if flag.name == "ULIMIT":
+            limit = _open_files(flag.value)
+            return limit == process.open_files if limit and process.open_files and self.uses_script else None
+        if not flag.variable or (flag.is_flag and (self.source.flag_of(flag.variable) or not self.uses_script)):
+            return self._is_running(flag)
+        if flag.variable in process.environment:
+            return self.source.variable(flag.variable, process.environment[flag.variable], "").value == flag.value
+        # Some start scripts do not export the variables in their files. Then the process has none of them.
+        names = {other.variable for other in self.assigned if other.path in self.source.defaults} - _SHELL_VARIABLES
+        is_unexported = self.uses_script and flag.path in self.source.defaults and names.isdisjoint(process.environment)
+        return None if is_unexported or flag.path == _MANAGER else not flag.value
 
     def waiting(self, allowed: frozenset[str]) -> list[ConfiguredFlag]:
         """Return the foreign flags and variables that the next start of the daemon would activate."""
@@ -390,165 +380,43 @@ class Flags:
     def differences(self, allowed: frozenset[str]) -> dict[str, tuple[str, str]]:
         """Return the differences between process and files: (running, configured) by flag or variable.
 
-        Foreign flags that wait for the next start are left out.
+        Left out: foreign flags that wait for the next start, and computed values, for which the time of a file decides.
         """
-        if not self.uses_script:
-            return self._wrapper_differences(allowed)
-        if self.running is None or self.environment is None or not self.sourced:
+        if self.launch.process is None or not self.running or (self.uses_script and not self.is_parsed):
             return {}
-        waiting = {flag.name for flag in self.waiting(allowed)}
-        differences = {}
-        for name in dict.fromkeys((*self.configured, *self.running)):
-            flag, running = self.configured.get(name), self.running.get(name, "")
-            if name in waiting or (flag is not None and flag.variable in waiting):
-                continue
-            if name in self.upcoming and self._is_running(self.upcoming[name]):
-                continue
-            if flag is not None and UNKNOWN in flag.word:  # the time of its file decides
-                continue
-            if normalized(flag.word if flag else "") != normalized(running):
-                after = str(flag) if flag else "(no file sets it)"
-                differences[f"process, --{name}"] = (masked_word(running) or "(not set)", after)
-        return differences | self._environment_differences(self.environment, waiting)
-
-    def _wrapper_differences(self, allowed: frozenset[str]) -> dict[str, tuple[str, str]]:
-        """Return the flags that the parameters name, and that a foreign unit or wrapper now sets differently."""
-        running, foreign = self._of_process, list(self.foreign(allowed))
-        return {
-            f"process, --{name}": (running[name].masked_word if name in running else "(not set)", str(flag))
-            for name, flag in self.upcoming.items()
-            if running and flag not in foreign and UNKNOWN not in flag.word and not self._is_running(flag)
-        }
-
-    def _environment_differences(self, environment: Mapping[str, str], waiting: set[str]) -> dict[str, tuple[str, str]]:
-        source, effective = self.source, {variable.name: variable for variable in self.variables}
-        skipped = waiting | _SHELL_VARIABLES | set(self.manager)
-        differences = {}
-        for name in dict.fromkeys((*environment, *(effective if self._exports else ()))):
-            value, variable = environment.get(name, ""), effective.get(name)
-            if name in skipped or f"{name}=" in self.unit_environment:
-                continue
-            if variable is not None and UNKNOWN in variable.value:
-                continue
-            if variable is None and name in self.upcoming_variables:
-                variable = self.upcoming_variables[name]
-                if UNKNOWN in variable.value or source.read_as_flag(name) not in source.own:
-                    continue
-            if source.separate and name.startswith(source.prefix):  # compared as a flag
-                continue
-            if variable is not None and variable.value != normalized(value):
-                differences[f"process, {name}"] = (shown(value), f"{shown(variable.value)} ({variable.source})")
-            elif variable is None and name.startswith((source.prefix, "LIBPROCESS_", "GLOG_")):
-                differences[f"process, {name}"] = (shown(value), "(no file sets it)")
-        limit = effective.get("ULIMIT")
-        if limit is not None and "ULIMIT" not in waiting and self.open_files:
-            desired = _open_files(limit.value)
-            if desired and desired != self.open_files:
-                differences["process, open files"] = (self.open_files, f"{desired} (ULIMIT in {limit.source})")
+        waiting, differences = {flag.name for flag in self.waiting(allowed)}, {}
+        for name in dict.fromkeys((*self.upcoming, *self.running)):
+            old, new = self.running.get(name), self.upcoming.get(name)
+            flag = old or self.upcoming[name]
+            if new is None:
+                is_packaged = self.uses_script and (flag.is_flag or name.startswith(("LIBPROCESS_", "GLOG_")))
+                differs = (is_packaged or name in self.declared) and self.next_value(name) != flag.value
+            else:
+                is_packaged = self.uses_script and self.source.reads(new.path)
+                is_compared = is_packaged or name in self.source.own or _is_among(new, allowed)
+                differs = is_compared and name not in waiting and new.is_known and self.in_force(new) is False
+            if differs and new and name == "ULIMIT":
+                limit = f"{_open_files(new.value)} ({new.origin})"
+                differences["process, open files"] = (self.launch.process.open_files, limit)
+            elif differs and flag.variable and (old or not self.source.flag_of(flag.variable)):
+                after = f"{shown(new.value)} ({new.path})" if new else "(no file sets it)"
+                differences[f"process, {flag.variable}"] = (shown(old.value) if old else "(not set)", after)
+            elif differs:
+                after = f"{new.masked_option} ({new.origin})" if new else "(no file sets it)"
+                differences[f"process, --{name}"] = (old.masked_option if old else "(not set)", after)
         return differences
 
 
-def _znodes(url: str) -> set[tuple[str, str]]:
-    """Return each server of a ZooKeeper URL with the path; nothing for another text."""
-    match = re.fullmatch("zk://(?:.*@)?([^/]+)(.*?)/?", url)
-    return {(server, match[2]) for server in match[1].split(",")} if match else set()
-
-
-def _uses_script(source: FlagSource, launch: Launch) -> bool:
-    start = launch.next_start
-    return start is None or re.search(f"({source.script})$", start.arguments[0]) is not None
-
-
-def _variable(name: str, value: str, place: str) -> ConfiguredFlag:
-    return ConfiguredFlag(name, f"{name}={value}", f"{name} in {place}", name)
-
-
-def _is_computed_again(variable: ConfiguredFlag, launch: Launch) -> bool:
-    """Return whether neither the file of a variable nor one that it reads has changed since the process started."""
-    text = launch.files.get(variable.source, "")
-    inputs = {variable.source, *(path for path in launch.files if path in text)}
-    if not re.search(rf"\b{variable.name}=.*{ZK_FILE}", text):  # the package's own line names it for the URL alone
-        inputs.discard(ZK_FILE)
-    return inputs.isdisjoint(launch.newer)
-
-
-def _with_running_values(
-    source: FlagSource, launch: Launch, variables: Sequence[ConfiguredFlag], running: Mapping[str, str]
-) -> Iterator[ConfiguredFlag]:
-    """Yield the variables. One like `IP=$(hostname -i)` gets the value of the process, unless its files are newer."""
-    environment = launch.process.environment if launch.process else {}
-    last = {variable.name: variable for variable in variables}
-    for variable in variables:
-        value = environment.get(variable.name)
-        if value is None and (word := running.get(source.flag_of(variable.name) or "")):
-            value = word.partition("=")[2]
-        is_open = UNKNOWN in variable.word and variable is last[variable.name]
-        if is_open and value is not None and _is_computed_again(variable, launch):
-            yield replace(variable, word=f"{variable.name}={value}")
-        else:
-            yield variable
-
-
-def _inherited(source: FlagSource, launch: Launch) -> Iterator[ConfiguredFlag]:
-    """Yield the variables of the next start from its unit and wrappers, and from files that the package's source."""
-    if start := launch.next_start:
-        for name, value in start.environment.items():
-            yield ConfiguredFlag(name, f"{name}={value}", start.places[name])
-    shell = Shell(launch.files, launch.absent)
-    for path in source.scripts if _uses_script(source, launch) else ():
-        shell.source(path)
-    for name, value in shell.variables.items():
-        yield ConfiguredFlag(name, f"{name}={hidden(name, value)}", shell.places[name])
-
-
-def flag_of_file(name: str) -> str:
-    """Return the flag that a file sets by its name: `?no-logger` and `?logger` set `logger`."""
-    return name[1:].removeprefix("no-") if name.startswith("?") else name
-
-
-def _configured(source: FlagSource, host: HostFacts, variables: Iterable[ConfiguredFlag]) -> dict[str, ConfiguredFlag]:
-    """Return the flags that variables, files and lists of files set, by name."""
-    flags = {}
-    for variable in {variable.name: variable for variable in variables}.values():
-        flag = source.flag_of(variable.name)
-        if flag and (variable.value or source.separate):
-            place = f"{variable.name} in {variable.source}"
-            flags[flag] = ConfiguredFlag(flag, f"--{flag}={variable.value}", place, variable.name)
-    for file in source.files_on(host):
-        name, flag = file.name, flag_of_file(file.name)
-        value = hidden(name, file.text.rstrip("\n"))
-        word = f"--{name[1:]}" if name.startswith("?") else f"--{name}={value}"
-        flags[flag] = ConfiguredFlag(flag, word, f"{source.directory}/{name}")
-    for flag in source.lists:
-        directory = f"{source.directory}/{flag}/"
-        entries = host.value(FileTree(source.directory)) or ()
-        files = [file for file in entries if file.path == directory + file.name and not file.name.startswith(".")]
-        if parts := [normalized(f"{file.name}:{file.text}") for file in files if file.kind == "file" and file.size]:
-            flags[flag] = ConfiguredFlag(flag, f"--{flag}={';'.join(parts)}", directory)
-    return flags
-
-
-def _is_flag(word: str) -> bool:
-    return word.startswith("--")
+def _is_among(flag: ConfiguredFlag, names: frozenset[str]) -> bool:
+    """Return whether parameters name a flag: by its name, as its option is spelled, or by its variable."""
+    option = flag.option.partition("=")[0].removeprefix("--")
+    return not names.isdisjoint({flag.name, option, option.lower(), flag.variable})
 
 
 def _open_files(limits: str) -> str:
     """Return the soft limit of open files in the arguments of `ulimit`; empty if they set none."""
     match = re.search(r"(?:^|\s)-S?n\s*(\d+)", limits)
     return match[1] if match else ""
-
-
-def _running(words: tuple[str, ...], *, separate: bool) -> dict[str, str]:
-    """Map each flag name on a command line to `--name=value`, or to `--name` if the flag has no value."""
-    flags: dict[str, str] = {}
-    flag = ""
-    for word in words:
-        if word.startswith("--") and len(word) > 2:
-            flag = word[2:].partition("=")[0].removeprefix("no-")
-            flags[flag] = word
-        elif separate and flag:
-            flags[flag] += f" {word}" if "=" in flags[flag] else f"={word}"
-    return flags
 
 
 @dataclass(frozen=True)
@@ -575,10 +443,10 @@ class ForeignFlags(ReportOnlyStep):
         foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
         if not foreign:
             return None
-        summary = "; ".join(f"{flag.masked_word} ({flag.source}; {effect})" for flag, effect in foreign)
+        summary = "; ".join(f"{flag.masked_word} ({flag.path}; {effect})" for flag, effect in foreign)
         return Change(
             f"not in the parameters: {summary}; the runbook leaves it as is (accept it in allowed_flags, or remove it)",
-            "".join(f"+{flag.source}: {flag.masked_word}\n" for flag, _ in foreign),
+            "".join(f"+{flag.path}: {flag.masked_word}\n" for flag, _ in foreign),
             kept=True,
         )
 

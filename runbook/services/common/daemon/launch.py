@@ -8,7 +8,7 @@ Source: systemd.unit(5) (search path, drop-ins).
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from itertools import dropwhile
@@ -20,6 +20,7 @@ from runbook.facts.containers import mounted_path
 from runbook.facts.daemons import ProcessSearch
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
+from runbook.facts.options import parse_options
 from runbook.facts.processes import ProcessDetails, Processes
 from runbook.facts.system import Clock
 from runbook.facts.units import NO_UNIT, ManagerEnvironment, SystemdVersion, Unit
@@ -329,9 +330,5 @@ def _texts_of(process: ProcessDetails | None) -> dict[str, str]:
     return {f"/proc/{process.pid}": "\n".join(words)}
 
 
-def _options(words: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """Yield each option of a command with its value, whether that follows `=` or is the next word."""
-    for word, following in zip(words, [*words[1:], ""], strict=False):
-        name, equals, value = word.partition("=")
-        if word.startswith("-"):
-            yield name, value if equals or following.startswith("-") else following
+def _options(words: Sequence[str]) -> list[tuple[str, str]]:
+    return [(name, value or "") for name, value in parse_options(words)]

@@ -18,6 +18,7 @@ from runbook.facts.fact import AnyFact
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import Secret, SecretReference
 from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.zk_url import DIGEST
 from runbook.services.common.http.client import Endpoint, Timeouts
 from runbook.site import Site
@@ -99,6 +100,7 @@ class AsksForCredentials(ReportOnlyStep):
     flags: FlagSource
     names: tuple[str, ...]
     parameter: str
+    declared: DesiredSettings = field(default_factory=dict, kw_only=True, compare=False)
 
     @property
     def label(self) -> str:
@@ -112,8 +114,8 @@ class AsksForCredentials(ReportOnlyStep):
         flags = Flags.read(self.flags, host_of(state))
         flags.require_known()
         # What only the process has does not count: its file may be gone.
-        upcoming = (*flags.upcoming.values(), *flags.upcoming_variables.values())
-        given = {item.name for item in upcoming if item.value not in _OFF and not item.word.startswith("--no-")}
+        upcoming = {**flags.upcoming, **self.declared}
+        given = {name for name, setting in upcoming.items() if setting and setting.value not in _OFF}
         if given.isdisjoint(self.names):
             raise StepFailed(
                 f"{self.parameter} is set, but {self.flags.unit} on this host would let anyone in",

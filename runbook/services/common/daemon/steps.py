@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile, PathStatus
 from runbook.facts.packages import InstalledPackage, OwningPackage
 from runbook.facts.system import Clock
-from runbook.remote.diff import unified_diff
+from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.ssh.shell import heredoc, quote
+from runbook.services.common.daemon.costs import Cost, cost_of, with_costs
+from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
+from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, installed_as, package_manager, unpackaged
 from runbook.steps.services import starts
@@ -162,61 +166,94 @@ class ConfiguredDaemon(PackagedDaemon):
 
     The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
     to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
-    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`; if that is its
-    work_dir, quorum or ZooKeeper URL, it is refused.
+    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`. A change of a `declared`
+    setting has the gates of its cost (costs.py); a change of the daemon's identity is refused, whoever made it.
     A daemon that runs under another unit is reported, and any change of it is refused.
-    `allowed`: names of flags and variables that the parameters accept.
+    `allowed`: names of flags and variables that the parameters accept. `edits`: what earlier steps may write.
     """
 
     flags: FlagSource = field(kw_only=True)
     allowed: frozenset[str] = field(default=frozenset(), kw_only=True)
+    declared: DesiredSettings = field(default_factory=dict, kw_only=True, compare=False)
+    edits: tuple[Edit, ...] = field(default=(), kw_only=True)
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *self.flags.needed_facts)
 
+    @property
+    def _named(self) -> frozenset[str]:
+        return self.allowed.union(self.declared)
+
+    def _read(self, host: HostFacts, pending: frozenset[str] = frozenset()) -> Flags:
+        return replace(Flags.read(self.flags, host, pending), declared=self.declared)
+
+    def _made(self, pending: frozenset[str]) -> list[Edit]:
+        """Return the edits that will be made before this step."""
+        return [edit for edit in self.edits if edit.path in pending]
+
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, host_of(state), pending)
+        now, edits = self._read(host_of(state), pending), self._made(pending)
+        flags = now.after(edits)
         flags.launch.require_known()
         if flags.elsewhere:
             assert flags.launch.process is not None
             is_due = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
-            if is_due or not self.running or not flags.launch.process.unit or flags.differences(self.allowed):
+            if is_due or not self.running or not flags.launch.process.unit or flags.differences(self._named):
                 flags.require_own_unit()
             return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
         change = super().plan(state, pending)
         if change is None:
             return None
         flags.require_known()
+        if not starts(change):
+            return change
         if flags.launch.process is None:
-            if starts(change):
-                foreign = "".join(f"+foreign {flag}\n" for flag in flags.foreign(self.allowed))
-                return replace(change, diff=change.diff + foreign)
-            return change
-        if "restart" not in change.actions:
-            return change
-        waiting = flags.waiting(self.allowed)
+            foreign = "".join(f"+foreign {flag}\n" for flag in flags.foreign(self._named))
+            change = replace(change, diff=change.diff + foreign)
+        elif "restart" in change.actions:
+            change = self._restart(change, flags)
+        edited = {edit.name for edit in edits}
+        return with_costs(change, self.flags.role, (item for item in now.changes(edits) if self._costs(item, edited)))
+
+    def _restart(self, change: Change, flags: Flags) -> Change:
+        """Add the gates for what a restart activates and drops. Raises StepFailed if none covers that."""
+        waiting = flags.waiting(self._named)
         consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
         change = activating(change, waiting, consequence)
-        own_variables = {place.rpartition(":")[2] for place in self.flags.own_variables}
-        managed = self.flags.own | own_variables if flags.uses_script else frozenset()
-        flags.require_vital(managed)
+        managed = frozenset(self.declared) | (self.flags.own if flags.uses_script else frozenset())
+        needed = (flag for name, flag in flags.running.items() if name in self.flags.judged - managed)
+        if missing := [flag.masked_option for flag in needed if flags.next_value(flag.name) is None]:
+            place = flags.launch.next_start.place if flags.launch.next_start else "its unit"
+            message = f"a restart of {self.name} would lose {', '.join(missing)}"
+            raise StepFailed(message, f"write that as plain text in {place}, then run this again")
         if lost := flags.lost(managed):
             return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
         return change
 
-    def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
-        return Flags.read(self.flags, host).differences(self.allowed)
+    def _costs(self, change: SettingChange, edited: set[str]) -> bool:
+        """Return whether the table of costs judges a change, and no other guard or gate."""
+        source, name = self.flags, change.name
+        if name in source.judged | source.registered | (source.own & edited):
+            return False
+        is_known = change.after is None or change.after.is_known
+        return name in self.declared or (is_known and cost_of(source.role, name) is Cost.IDENTITY)
+
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        differences = super().compare(state, pending)
+        if "state" in differences or not self.running:
+            return differences
+        return {**differences, **self._read(host_of(state)).after(self._made(pending)).differences(self._named)}
 
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(host, pending)
         if not reasons:
             return reasons
-        flags = Flags.read(self.flags, host)
+        flags = self._read(host)
         reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
         if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
             return reasons
-        only_foreign = flags.sourced and flags.waiting(self.allowed) and not flags.differences(self.allowed)
+        only_foreign = flags.is_parsed and flags.waiting(self._named) and not flags.differences(self._named)
         return [] if only_foreign else reasons
 
 

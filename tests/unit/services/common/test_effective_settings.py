@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
+import daemon_settings
 import pytest
 from local_host import PRESENT, LocalHost, write_program
 from mesos_site import site
@@ -30,14 +31,14 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses
-from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, seen_from
 from runbook.services.common.daemon.flags import DROP, Flags, OwnUnit
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
+from runbook.services.common.daemon.writing import RefusedSettings, seen_from
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
 from runbook.services.mesos.forecast import forecast_host
-from runbook.services.mesos.steps import slave_service, slave_settings
+from runbook.services.mesos.steps import master_service, slave_service
 
 SITE = site()
 NODE = SITE.hosts[0]
@@ -81,12 +82,12 @@ def hosts(host: ForeignHost, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hosts]
 
 
 def settings(flags: Flags) -> tuple[Step, ...]:
-    return fitted(slave_settings(SITE, NODE, docker=True), flags)
+    return daemon_settings.settings(SITE, flags)
 
 
 def written(flags: Flags) -> set[str]:
     assert not [step for step in settings(flags) if isinstance(step, RefusedSettings)]
-    return {name for name, value in desired_flags(settings(flags), SOURCE).items() if value}
+    return {name for name, value in daemon_settings.written(SITE, flags).items() if value}
 
 
 @pytest.mark.parametrize(
@@ -114,9 +115,9 @@ def test_the_next_start_follows_the_precedence_of_systemd_and_mesos(host: Foreig
     host.write(drop_in, "[Service]\nExecStart=\nExecStart=/usr/sbin/mesos-slave \\\n $OPTIONS\n")
     host.write("/etc/sysconfig/m", 'MESOS_IP=b\nexport MESOS_GC_DELAY=2\nOPTIONS="--port=2 --strict"\n')
     host.write("/etc/mesos-slave/work_dir", "/stale\n")
-    assert {name: (flag.value, flag.source) for name, flag in host.flags().effective.items()} == {
+    assert {name: (flag.value, flag.origin) for name, flag in host.flags().effective.items()} == {
         "port": ("2", drop_in),
-        "strict": ("", drop_in),
+        "strict": ("true", drop_in),
         "ip": ("b", "MESOS_IP in /etc/sysconfig/m"),
         "gc_delay": ("1", "MESOS_GC_DELAY in /etc/systemd/system/mesos-slave.service"),
     }
@@ -192,18 +193,17 @@ def test_a_computed_value_is_known_only_from_a_process_of_the_same_wrapper(host:
     with pytest.raises(StepFailed, match=f"without running {WRAPPER}"):
         host.flags().value("work_dir")
     host.start("--work_dir=/data")
-    flags = host.flags()
-    for unchanged in (True, False):
-        lost = replace(flags, launch=replace(flags.launch, unchanged=unchanged)).lost()
-        assert ("--work_dir=/data" in lost) is not unchanged
+    assert "--work_dir=/data" not in host.flags().lost()
+    host.write(WRAPPER, host.files[WRAPPER].text, LATER)
+    assert "--work_dir=/data" in host.flags().lost()
 
 
 def test_arguments_of_marathons_wrapper_are_not_written_again(host: ForeignHost) -> None:
     host.service("ExecStart=/etc/wrapper", name="marathon")
     host.write("/etc/wrapper", f"#!/bin/sh\nexec /usr/bin/marathon --master {SITE.mesos_zk} --zk {SITE.marathon_zk}\n")
     source = marathon.flag_source(SITE)
-    steps = fitted(marathon.settings(SITE, NODE), Flags.read(source, host.facts()))
-    assert {name for name, value in desired_flags(steps, source).items() if value} == {"hostname", "LIBPROCESS_IP"}
+    values = daemon_settings.written(SITE, Flags.read(source, host.facts()))
+    assert {name for name, value in values.items() if value} == {"hostname", "LIBPROCESS_IP"}
 
 
 @pytest.mark.parametrize("unit", ["mesos-agent", ""])
@@ -247,7 +247,7 @@ def test_another_name_of_the_host_stays_if_it_is_in_force(
     monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda _: (NODE.address,)))
     host = write_flags(ModelHost(), "/etc/mesos-slave", {"hostname": "n1.test"})
     flags = Flags.read(SOURCE, start(host, SLAVE, [f"--hostname={running}", f"--master={SITE.mesos_zk}"]).facts())
-    assert ("hostname" in written(seen_from(NODE, flags))) is is_written
+    assert ("hostname" in written(seen_from(SITE, NODE, flags))) is is_written
 
 
 @pytest.mark.parametrize(
@@ -335,10 +335,11 @@ def test_the_daemon_is_found_below_a_supervisor_that_is_the_main_process(tmp_pat
 
 @pytest.mark.parametrize("flag", ["--work_dir=/data", "--quorum=2", "--zk=zk://a/m", "--master=zk://a/m"])
 def test_no_approval_drops_the_place_of_the_state(host: ForeignHost, flag: str) -> None:
-    host.wrapper("--port=5051")
-    host.start("--port=5052", flag)
+    unit = "mesos-master" if flag.startswith(("--quorum", "--zk")) else SLAVE
+    host.service(f"ExecStart=/usr/sbin/{unit} --port=5051", name=unit)
+    host.start("--port=5052", flag, name=unit)
     with pytest.raises(StepFailed, match=f"would lose {flag}"):
-        host.plan(SERVICE)
+        host.plan(SERVICE if unit == SLAVE else master_service(SITE))
 
 
 def test_a_stale_url_or_quorum_is_a_loss() -> None:
@@ -360,7 +361,7 @@ def test_marathon_is_not_restarted_on_its_fallback_unless_its_file_is_written(ho
     host.service("ExecStart=/usr/bin/marathon", name="marathon")
     shop = site(more="marathon: {zk_path: /shop}")
     host.write("/etc/mesos/zk", f"{shop.mesos_zk}\n")
-    step = marathon.service(shop, NODE)
+    step = marathon.service(shop, NODE, edits=daemon_settings.edits(shop, daemon_settings.new(shop, "marathon")))
     host.start("--master", shop.mesos_zk, "--zk", shop.marathon_zk, name="marathon")
     host.write("/etc/default/marathon", "", LATER)
     state = host.state()

@@ -14,11 +14,11 @@ from runbook.errors import StepFailed
 from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon import steps as marathon
-from runbook.services.mesos.flags import MASTER
-from runbook.services.mesos.steps import flag_directory
+from runbook.services.mesos.flags import MASTER, flag_source
 
-MESOS = flag_directory(MASTER)
-MARATHON = next(step for step in marathon.settings(site(), site().hosts[0]) if isinstance(step, FlagDirectory))
+MESOS = FlagDirectory(flag_source(MASTER), written=frozenset({"ip"}))
+_PACKAGING = marathon.flag_source(site())
+MARATHON = FlagDirectory(_PACKAGING, _PACKAGING.options, written=_PACKAGING.own)
 # the lines' form is that of stout's flags (Mesos 0.28.0, 3rdparty/libprocess/3rdparty/stout/include/stout/flags)
 USAGE = "HelpText: mesos-master [options]\n  --[no-]hostname_lookup     Whether …\n  --roles=VALUE    A comma …"
 

@@ -75,8 +75,8 @@ def test_the_url_is_read_from_its_file_and_a_secret_becomes_a_hash() -> None:
     host = Daemon(files={"authentication_secret": "geheim-1"}).host.write("/etc/mesos/zk", "zk://b:2181/mesos\n")
     host.write("/etc/default/mesos-master", "PORT=8150\nexport ZK=`cat /etc/mesos/zk`\n")
     flags = Flags.read(flag_source(MASTER), host.facts())
-    assert flags.configured["zk"].word == "--zk=zk://b:2181/mesos"
-    assert flags.configured["authentication_secret"].value.startswith("secret:")
+    assert flags.upcoming["zk"].option == "--zk=zk://b:2181/mesos"
+    assert flags.upcoming["authentication_secret"].value.startswith("secret:")
     assert "geheim" not in repr(flags)
 
 
@@ -84,9 +84,9 @@ def test_directories_of_attributes_and_resources_join_as_in_the_start_script() -
     """mesos-init-wrapper: `printf ';%s'` of `name:content` of each file that is not empty."""
     files = {"attributes/rack": "r1", "attributes/level": "3", "resources/ports": "[8401-8599]"}
     host = install_mesos(ModelHost(), SLAVE, files).write("/etc/mesos-slave/attributes/empty", "")
-    configured = Flags.read(flag_source(SLAVE), host.facts()).configured
-    assert configured["attributes"].word == "--attributes=level:3;rack:r1"
-    assert configured["resources"].word == "--resources=ports:[8401-8599]"
+    configured = Flags.read(flag_source(SLAVE), host.facts()).upcoming
+    assert configured["attributes"].option == "--attributes=level:3;rack:r1"
+    assert configured["resources"].option == "--resources=ports:[8401-8599]"
     assert host.plan(ForeignFlags(flag_source(SLAVE))) is None
 
 
@@ -214,7 +214,7 @@ def test_variables_that_the_start_script_does_not_export_are_not_missed() -> Non
 def test_a_unit_that_does_not_run_the_start_script_is_not_compared() -> None:
     """The files have no effect on its process; the step of the unit reports the other ExecStart."""
     daemon = Daemon(command="/usr/sbin/mesos-master", words=("--quorum=1",))
-    assert Flags.read(flag_source(MASTER), daemon.host.facts()).running is None
+    assert not Flags.read(flag_source(MASTER), daemon.host.facts()).uses_script
     assert planned(daemon) is None
 
 

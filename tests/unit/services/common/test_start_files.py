@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import daemon_settings
 import pytest
 from mesos_site import site
 from model_daemons import LATER, install_marathon, install_mesos, start, write_unit
 from model_host import ModelHost
 
 from runbook.facts.units import SystemdVersion
-from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted
 from runbook.services.common.daemon.flags import ACTIVATE, ZK_FILE, Flags, ForeignFlags
 from runbook.services.common.daemon.launch import LaunchQuery
+from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
-from runbook.services.mesos.steps import slave_service, slave_settings
+from runbook.services.mesos.steps import slave_service
 
 SITE = site()
 NODE = SITE.hosts[0]
@@ -37,13 +38,13 @@ def computing(line: str, running: str | None, modified: float = 1.0) -> ModelHos
 
 
 def settings(host: ModelHost) -> tuple:
-    return fitted(slave_settings(SITE, NODE, docker=True), Flags.read(SOURCE, host.facts()))
+    return daemon_settings.settings(SITE, Flags.read(SOURCE, host.facts()))
 
 
 @pytest.mark.parametrize("line", ["IP=$(hostname -i)", "MESOS_HOSTNAME=`hostname -i`"])
 @pytest.mark.parametrize(("running", "modified"), [(NODE.address, 1.0), (NODE.address, LATER), (None, 1.0)])
 def test_a_computed_address_gets_no_second_place(line: str, running: str | None, modified: float) -> None:
-    written = desired_flags(settings(computing(line, running, modified)), SOURCE)
+    written = daemon_settings.written(SITE, Flags.read(SOURCE, computing(line, running, modified).facts()))
     assert {"ip", "hostname"} & written.keys() == {"hostname" if line.startswith("IP") else "ip"}
 
 
@@ -86,14 +87,14 @@ def test_a_computed_address_of_marathon_is_not_rewritten() -> None:
     host = start(install_marathon(ModelHost(), URLS, {"LIBPROCESS_IP": NODE.address}), "marathon")
     host.write(marathon.DEFAULTS, "LIBPROCESS_IP=$(hostname -i)\n")
     source = marathon.flag_source(SITE)
-    steps = fitted(marathon.settings(SITE, NODE), Flags.read(source, host.facts()))
-    assert {name for name, value in desired_flags(steps, source).items() if value} == {"master", "zk", "hostname"}
+    values = daemon_settings.written(SITE, Flags.read(source, host.facts()))
+    assert {name for name, value in values.items() if value} == {"master", "zk", "hostname"}
 
 
 def test_the_computed_znode_of_a_stopped_marathon_is_not_replaced() -> None:
     later = site(more="marathon: {version: 1.8.222-1.el7}")
     host = install_marathon(ModelHost()).write(marathon.DEFAULTS, "MARATHON_ZK=$(find-zk)\n")
-    (step,) = fitted(marathon.settings(later, NODE), Flags.read(marathon.flag_source(later), host.facts()))
+    (step,) = daemon_settings.settings(later, Flags.read(marathon.flag_source(later), host.facts()))
     assert "could not determine the znode" in step.message
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext
 from unittest.mock import Mock
 
+import daemon_settings
 import pytest
 from mesos_site import site
 from model_daemons import install_marathon, start, write_flags, write_unit, write_variables
@@ -18,16 +19,14 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses, znodes
-from runbook.services.common.daemon.fitting import RefusedSettings, desired_flags, fitted, fitting
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.spellings import same_znode
+from runbook.services.common.daemon.writing import RefusedSettings, steps_by_host
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import InstanceView
-from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.zookeeper.connection import connection_steps
-from runbook.site import HostParameters
 
 _PLAIN = site()
 SITE = _PLAIN.model_copy(
@@ -38,12 +37,6 @@ ENSEMBLE = f"zk://{SITE.zookeeper_hosts}"
 FORMER, SHIPPED = f"{ENSEMBLE}/former", "zk://localhost:2181/mesos"
 SOURCES = {MASTER: flag_source(MASTER, SITE), SLAVE: flag_source(SLAVE, SITE), "marathon": marathon.flag_source(SITE)}
 NEW = ModelHost()
-
-
-def settings(unit: str, host: HostParameters = NODE) -> Sequence[Step]:
-    if unit == MASTER:
-        return (*mesos.identity(SITE, host), *mesos.master_settings(SITE))
-    return mesos.slave_settings(SITE, host, docker=True) if unit == SLAVE else marathon.settings(SITE, host)
 
 
 def stopped(unit: str, url: str) -> ModelHost:
@@ -71,7 +64,11 @@ def refusal(steps: Sequence[Step]) -> str:
 
 
 def alone(unit: str, state: ModelHost) -> tuple[Step, ...]:
-    return fitted(settings(unit), Flags.read(SOURCES[unit], state.facts()))
+    return daemon_settings.settings(SITE, Flags.read(SOURCES[unit], state.facts()))
+
+
+def written(unit: str, state: ModelHost) -> dict[str, str | None]:
+    return daemon_settings.written(SITE, Flags.read(SOURCES[unit], state.facts()))
 
 
 Cluster = Callable[..., Hosts]
@@ -102,7 +99,9 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
 
 
 def of_first(hosts: Hosts, unit: str, **others: FlagSource) -> str:
-    return refusal(fitting(SOURCES[unit], hosts, others)(NODE, settings(unit)))
+    return refusal(
+        steps_by_host(SOURCES[unit], hosts, lambda _, flags: daemon_settings.settings(SITE, flags), others)(NODE)
+    )
 
 
 # one daemon
@@ -125,7 +124,7 @@ def test_members_of_zookeeper_may_change(unit: str, members: str) -> None:
 
 @pytest.mark.parametrize("unit", SOURCES)
 def test_a_file_with_another_znode_than_its_process_is_repaired(unit: str) -> None:
-    assert desired(unit) in desired_flags(alone(unit, running(unit, desired(unit), FORMER)), SOURCES[unit]).values()
+    assert desired(unit) in written(unit, running(unit, desired(unit), FORMER)).values()
 
 
 def test_names_are_compared_as_the_host_resolves_them(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,7 +162,7 @@ def test_marathon_1_4_gets_other_members_or_is_upgraded_only_on_its_znode(versio
 
     def refused(url: str) -> str:
         flags = Flags.read(marathon.flag_source(desired_site), marathon_1_4(ModelHost(), url).facts())
-        return refusal(fitted(marathon.settings(desired_site, NODE), flags))
+        return refusal(daemon_settings.settings(desired_site, flags))
 
     assert not refused(f"zk://{NODE.address}:2181/marathon")
     assert f"runs with --zk={FORMER}" in refused(FORMER)
@@ -290,8 +289,8 @@ def with_flag(unit: str, place: str, name: str) -> ModelHost:
 @pytest.mark.parametrize("place", ["file", "variable", "unit"])
 def test_no_flag_is_written_beside_one_that_excludes_it(unit: str, place: str) -> None:
     discovering = with_flag(unit, place, "ip_discovery_command")
-    written = desired_flags(alone(unit, discovering), SOURCES[unit])
-    assert ("ip" in written, "hostname" in written) == (False, True)
+    values = written(unit, discovering)
+    assert ("ip" in values, "hostname" in values) == (False, True)
     both = refusal(alone(unit, write_flags(discovering, f"/etc/{unit}", {"ip": NODE.address})))
     assert both.startswith(f"/etc/{unit}/ip: {unit} does not start with both --ip and --ip_discovery_command")
     assert "--master_detector" in refusal(alone(unit, with_flag(unit, place, "master_detector")))
@@ -299,10 +298,10 @@ def test_no_flag_is_written_beside_one_that_excludes_it(unit: str, place: str) -
 
 @pytest.mark.parametrize("name", ["hostname_lookup", "advertise_ip"])
 def test_other_flags_about_the_address_exclude_nothing(name: str) -> None:
-    assert {"ip", "hostname"} <= desired_flags(alone(MASTER, with_flag(MASTER, "file", name)), SOURCES[MASTER]).keys()
+    assert {"ip", "hostname"} <= written(MASTER, with_flag(MASTER, "file", name)).keys()
 
 
 def test_ip_replaces_a_command_that_only_the_process_has() -> None:
     state = running(MASTER, SITE.mesos_zk, "", "--ip_discovery_command=x")
-    assert "ip" in desired_flags(alone(MASTER, state), SOURCES[MASTER])
+    assert "ip" in written(MASTER, state)
     assert Flags.read(SOURCES[MASTER], state.facts()).lost() == ["--ip_discovery_command=x"]

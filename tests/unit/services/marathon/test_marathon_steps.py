@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from daemon_settings import first_settings
 from mesos_site import site
 from model_daemons import install_marathon, start
 from model_host import ModelHost
@@ -28,7 +29,7 @@ def marathon_site(more: str = "") -> Site:
 def files(given: Site) -> dict[str, str]:
     """The files of the first host by path, as they would be written; None of those that must not be there."""
     found = {}
-    for step in steps.settings(given, given.hosts[0]):
+    for step in first_settings(given, "marathon"):
         match step:
             case File(path=path, content=str(content)):
                 found[path] = content
@@ -55,7 +56,7 @@ def test_the_document_s_files_and_the_address_that_it_lacks() -> None:
         f"{CONF}/http_port": "(absent)",
         "/etc/default/marathon": "LIBPROCESS_IP=198.51.100.11\n",
     }
-    first, *_, last = steps.settings(marathon_site(), marathon_site().hosts[0])
+    first, *_, last = first_settings(marathon_site(), "marathon")
     assert isinstance(first, Directory)
     assert isinstance(last, FlagDirectory)
 

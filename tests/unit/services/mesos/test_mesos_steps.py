@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from daemon_settings import first_settings, new
 from local_host import ME, MY_GROUP, LocalHost, write_program
 from mesos_site import site
 from model_daemons import start
@@ -17,28 +18,25 @@ from model_host import STARTED, ModelHost
 from model_mesos import MesosHost
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
-from runbook.services.common.daemon.fitting import fitted
+from runbook.remote.engine.step import Change, Step
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
-from runbook.services.mesos.flags import MASTER, ListFlag, flag_source
+from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source
 from runbook.services.mesos.reset import RESET, EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.steps import (
     QUORUM,
     Quorum,
     WorkDir,
-    identity,
     install,
     master_service,
     master_settings,
-    quorum,
     quorum_consequence,
     slave_service,
-    slave_settings,
     without_master,
     without_slave,
 )
+from runbook.site import Site
 from runbook.steps import Absent, File, Lines, Service
 
 OLD, NEW = "03027f2a-2478-484b-971f-9994934aaeb6-S1", "38cf8781-4bd3-46f3-bbbf-c41abc43a638-S0"
@@ -103,6 +101,11 @@ def quorum_host(written: int, *, ran: bool) -> MesosHost:
     return host.mkdir("/var/lib/mesos/replicated_log") if ran else host
 
 
+def quorum(parameters: Site) -> Step:
+    (step,) = master_settings(parameters, parameters.hosts[0], new(parameters, MASTER), ["quorum"])
+    return step
+
+
 def test_the_quorum_is_more_than_half_of_the_masters() -> None:
     step = quorum(site(masters=5))
     assert isinstance(step, File)
@@ -126,7 +129,7 @@ def test_single_master_mode_cannot_be_left(written: int, process: tuple[list[str
     if process:
         start(host, MASTER, *process)
     flags = Flags.read(flag_source(MASTER), host.facts())
-    (step,) = fitted([quorum(site())], flags)
+    (step,) = master_settings(site(), site().hosts[0], flags, ["quorum"])
     with pytest.raises(StepFailed, match=r"(?s)single-master mode.*replicated_log away"):
         step.plan(quorum_host(written, ran=True).state())
 
@@ -164,7 +167,8 @@ def test_a_work_dir_changes_only_with_the_replica_of_the_log(host: LocalHost, tm
 
 def test_ip_and_hostname_are_the_address_of_the_host() -> None:
     parameters = site()
-    files = {step.path: step.content for step in identity(parameters, parameters.hosts[1]) if isinstance(step, File)}
+    identity = master_settings(parameters, parameters.hosts[1], new(parameters, MASTER), ["ip", "hostname"])
+    files = {step.path: step.content for step in identity if isinstance(step, File)}
     assert files == {"/etc/mesos-master/ip": "198.51.100.12\n", "/etc/mesos-master/hostname": "198.51.100.12\n"}
 
 
@@ -174,7 +178,7 @@ def defaults(path: str, **changes: str) -> Lines:
     mesos = parameters.mesos
     master = mesos.master.model_copy(update=changes)
     parameters = parameters.model_copy(update={"mesos": mesos.model_copy(update={"master": master})})
-    return next(step for step in master_settings(parameters) if isinstance(step, Lines) and step.path == path)
+    return next(step for step in first_settings(parameters, MASTER) if isinstance(step, Lines) and step.path == path)
 
 
 def test_the_port_replaces_that_of_the_package(host: LocalHost, tmp_path: Path) -> None:
@@ -194,7 +198,7 @@ def test_a_log_directory_is_one_word_for_bash(host: LocalHost, tmp_path: Path) -
 
 
 def test_without_a_cluster_name_the_flag_is_removed() -> None:
-    assert Absent("/etc/mesos-master/cluster") in master_settings(site())
+    assert Absent("/etc/mesos-master/cluster") in first_settings(site(), MASTER)
 
 
 # the services
@@ -226,7 +230,7 @@ def test_a_host_runs_only_the_programs_of_its_roles() -> None:
 
 def test_attributes_without_parameters_are_removed() -> None:
     parameters = site()
-    settings = slave_settings(parameters, parameters.hosts[0], docker=True)
+    settings = first_settings(parameters, SLAVE)
     assert ListFlag("/etc/mesos-slave/attributes", None) in settings
 
 

@@ -1,0 +1,422 @@
+"""Put the desired settings of a daemon in force, however a host starts it: `write(edits_for(desired, flags), flags)`.
+
+| the setting | is |
+| --- | --- |
+| has the desired value, in any place or spelling | left alone, so that nothing restarts |
+| is computed in a file of variables | left alone if the process has that value, or it is an address or a name |
+| is set nowhere | written to the runbook's own place in that packaging |
+| differs in the file of a flag, or in a plain file of variables that only this daemon reads | changed there |
+| differs in another place | overridden from the runbook's own place; if that is impossible, refused with the place |
+| excludes a flag of the next start | left out if the daemon finds the value by itself; otherwise refused |
+| names another znode | refused as `znodes.py` describes |
+
+Sources: stout's `flags.hpp` (the command line overrides the environment; a flag that it has twice is fatal).
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts, Unknown
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.hiding import hidden, shown
+from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.settings import DesiredSettings, Setting
+from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.daemon.znodes import ZnodeFlag, refusal_of_cluster
+from runbook.services.common.precautions import KEEP_QUORUM
+from runbook.site import HostParameters, Role, Site
+from runbook.site.declared import DECLARED_IN
+from runbook.steps import Absent, Directory, File, Lines
+from runbook.steps.units import ReportOnlyStep
+
+_DETECTED = frozenset({"ip", "hostname", "LIBPROCESS_IP", "mesos_user"})
+"""Settings for which a daemon finds a value by itself. The checks of the chapters show whether it works."""
+
+_ONE_ASSIGNMENT = re.compile(r"""(?:'[^']*'|"(?:[^"\\]|\\.)*"|\$\([^()]*\)|\s#.*|(?!\s\w+=)[^'";&|\\])*""")
+"""The rest of a line that assigns one variable, and does nothing else."""
+
+
+@dataclass(frozen=True)
+class RefusedSettings(ReportOnlyStep):
+    """Settings that are unknown, or cannot be put in force. The step fails, so that those after it are skipped."""
+
+    unit: str
+    message: str
+    hint: str
+
+    @classmethod
+    def because(cls, unit: str, error: StepFailed) -> RefusedSettings:
+        """Return the step that fails with `error`."""
+        return cls(unit, error.message, error.hint or "")
+
+    @property
+    def label(self) -> str:
+        return f"settings of {self.unit}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        raise StepFailed(self.message, self.hint)
+
+
+# the desired settings
+
+
+def own_settings(values: Mapping[str, str | None]) -> dict[str, Setting | None]:
+    """Return the values of settings that have parameters of their own."""
+    return {name: None if value is None else Setting(value, "the parameters") for name, value in values.items()}
+
+
+def declared_settings(source: FlagSource, site: Site, host: HostParameters) -> dict[str, Setting | None]:
+    """Return the `flags` of a daemon on a host, under the names that `Flags` has for them."""
+    declared: dict[str, Setting | None] = {}
+    for key, value in site.declared(host, source.role).items():
+        name, position = source.switch(key)
+        if position == "false" and value in ("true", "false"):  # `disable_ha: true` is `ha: false`
+            value = "false" if value == "true" else "true"
+        declared[name] = None if value is None else Setting(value, f"{DECLARED_IN[source.role][0]}.{key}")
+    return declared
+
+
+def seen_from(site: Site, host: HostParameters, flags: Flags) -> Flags:
+    """Return a daemon with its host, which resolves other spellings of machines, and with its declared settings."""
+    return replace(flags, host=host, declared=declared_settings(flags.source, site, host))
+
+
+# a role
+
+
+def steps_by_host(
+    source: FlagSource,
+    hosts: Hosts,
+    steps: Callable[[HostParameters, Flags], Sequence[Step]],
+    others: Mapping[Role, FlagSource] | None = None,
+) -> Callable[[HostParameters], Sequence[Step]]:
+    """Read a daemon on these hosts once. Return the function that gives the `steps` of one of them, unless refused.
+
+    `others`: the daemons of other roles that share a znode with it.
+    """
+    read = Flags.ask(source, hosts)
+    refused = refusals(hosts, read, others or {})
+
+    def of_host(host: HostParameters) -> Sequence[Step]:
+        flags = seen_from(hosts.site, host, read[host.name])
+        return unless_refused(flags, lambda: steps(host, flags), refused.get(host.name))
+
+    return of_host
+
+
+def unless_refused(
+    flags: Flags, steps: Callable[[], Sequence[Step]], refusal: StepFailed | None = None
+) -> tuple[Step, ...]:
+    """Return `steps`; or only `RefusedSettings` if the daemon is unknown, there is a `refusal`, or they raise one."""
+    try:
+        flags.require_known()
+        if refusal:
+            raise refusal
+        return tuple(steps())
+    except StepFailed as error:
+        return (RefusedSettings.because(flags.source.unit, error),)
+
+
+def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, FlagSource]) -> dict[str, StepFailed]:
+    """Return why daemons must not be changed, by host name. Declared flags that one host refuses stop all hosts."""
+    read = [host for host in hosts.selected() if host.name in daemons and not daemons[host.name].launch.problem]
+    seen = {host.name: seen_from(hosts.site, host, daemons[host.name]) for host in read}
+    if declaring := [name for name, flags in seen.items() if flags.declared]:
+        answers = hosts.only(*declaring).examine(lambda facts: _refusal_of_declared(facts, seen[facts.name]))
+        for name, answer in answers.items():
+            if answer is not None:
+                message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
+                return dict.fromkeys(daemons, StepFailed(f"{name}: {message}", hint))
+    moved = refusal_of_cluster(hosts, daemons, others)
+    return {name: moved for name, flags in daemons.items() if moved and flags.launch.process is None}
+
+
+def _refusal_of_declared(host: HostFacts, flags: Flags) -> tuple[str, str | None] | None:
+    """Return the message and the hint if the declared settings cannot be put in force on a host."""
+    try:
+        new = {
+            name: setting
+            for name, setting in flags.declared.items()
+            if setting and not is_variable(name) and flags.running_value(name) != setting.value
+        }
+        known = flags.source.switches(host, flags.launch) if new else {}
+        for name, setting in new.items():
+            if known is not None:
+                _require_flag(name, setting, known, flags.source.unit)
+        edits_for(flags.declared, flags)
+        if known is None and flags.launch.process:
+            return f"could not ask {flags.source.unit} for its flags: it is not on the PATH", "link it to /usr/sbin"
+    except StepFailed as error:
+        return error.message, error.hint
+    return None
+
+
+def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: str) -> None:
+    if name not in known:
+        similar = get_close_matches(name, known, 1)
+        hint = (
+            f"write {similar[0]}, or remove it"
+            if similar
+            else "remove it; a flag of a later version follows the upgrade"
+        )
+        raise StepFailed(f"{setting.origin}: the installed {unit} has no flag --{name}, and would not start", hint)
+    if known[name] != (setting.value in ("true", "false")):
+        kind, hint = ("a switch", "write true or false") if known[name] else ("no switch", "give it a value")
+        raise StepFailed(f"{setting.origin}: --{name} of {unit} is {kind}", hint)
+
+
+# one host
+
+
+def edits_for(desired: DesiredSettings, flags: Flags) -> tuple[Edit, ...]:
+    """Return the edits that put settings in force at the next start. Raises StepFailed if one cannot be."""
+    source = flags.source
+    values = {name: setting.value if setting else None for name, setting in desired.items()}
+    values = {name: value for name, value in values.items() if value is None or not _is_excluded(name, flags)}
+    for name in filter(source.znodes.__contains__, values):
+        url, upcoming = values[name] or "", flags.next_value(name) or ""
+        is_written = without_digest(upcoming) != without_digest(url) and not _same(name, upcoming, url, flags)
+        ZnodeFlag(flags, name, url).require_same(changes=is_written)
+    edits: list[Edit] = []
+    for name, value in values.items():
+        edits += _own_edits(name, value, flags) if name in source.own else _declared_edits(name, value, flags)
+    declared = values.keys() - source.own - source.registered
+    with_costs(Change(""), source.role, (change for change in flags.changes(edits) if change.name in declared))
+    after = flags.after(edits).upcoming
+    for name, other in source.needs:
+        if declared & {name, other} and name in after and after[name].value != "false" and other not in after:
+            raise StepFailed(f"{source.unit} does not start with --{name} but without --{other}", "declare both")
+    return tuple(edits)
+
+
+def _same(name: str, value: str, desired: str, flags: Flags) -> bool:
+    """Compare values, and names of machines by what they mean. Another `hostname` would cost a slave its tasks."""
+    if flags.source.same(name, value, hidden(name, desired)):
+        return True
+    in_force = flags.effective.get(name)
+    is_new_name = name == "hostname" and value != (flags.hostname or (in_force and in_force.value))
+    return flags.host is not None and not is_new_name and same_machines(flags.host, name, value, desired)
+
+
+def _is_excluded(name: str, flags: Flags) -> bool:
+    """Return whether the next start has a flag in place of this one. Raises StepFailed if that cannot stay so."""
+    settings = {**flags.upcoming, **flags.declared}
+    for other in flags.source.excluding(name):
+        if (setting := settings.get(other)) is None:
+            continue
+        conflict = f"{flags.source.unit} does not start with both --{name} and --{other} ({setting.origin})"
+        if current := flags.upcoming.get(name):
+            raise StepFailed(f"{current.origin}: {conflict}", "remove one of them, then run this again")
+        if name not in _DETECTED:
+            raise StepFailed(conflict, f"remove --{other}, or manage this daemon without the runbook")
+        return True
+    return False
+
+
+def _own_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
+    """Return the edits for a setting with a parameter of its own. One that changes nothing keeps its file watched."""
+    source, current, home = flags.source, flags.upcoming.get(name), flags.source.home(name, value)
+    writable = flags.uses_script and not flags.elsewhere
+    if current is None:
+        default = source.implied.get(name)
+        if name == "hostname" and name not in flags.effective:  # the slave found its name by itself
+            default = flags.hostname
+        is_default = value is None or (default is not None and _same(name, default, value, flags))
+        if writable:
+            runs_without = flags.launch.process is not None and name not in flags.effective
+            return [] if value is not None and is_default and runs_without else [home]
+        return [] if is_default or name in _DETECTED else _moved(name, value, None, flags)
+    is_home = writable and current.origin.rstrip("/") == home.origin
+    twice = {bool(flag.variable) for flag in flags.assigned if flag.name == name and _is_argument(flag, source)}
+    if writable and len(twice) > 1:  # `FlagDirectory` names both places
+        return [home]
+    if value is None:
+        return [home] if is_home and current.value != source.implied.get(name) else []
+    if _same(name, current.value, value, flags) and _digest(current.value) == _digest(value):
+        return [home] if is_home and _is_spelled_alike(home, current, flags) else []
+    if writable and not is_home and flags.is_computed(name):
+        running = flags.running_value(name)
+        if name in _DETECTED if running is None else _same(name, running, value, flags):
+            return []
+    loses_digest = _digest(current.value) and not _digest(value)
+    if is_home and not (loses_digest and home.text is None):  # a step guards the credentials in its own file
+        return [home]
+    if home.text is None and _comes_from_url_file(current, flags):
+        return []  # the other place takes the URL from that file, which is written
+    if loses_digest:
+        raise _refusal(name, value, current, flags)
+    return _moved(name, value, current, flags)
+
+
+def _moved(name: str, value: str | None, current: ConfiguredFlag | None, flags: Flags) -> list[Edit]:
+    """Return the edits for a setting with a parameter of its own that is not in the runbook's own place."""
+    source, home = flags.source, flags.source.home(name, value)
+    if not flags.elsewhere:
+        edit = source.on(flags.launch).placed(name, value, current, flags.launch)
+        if edit == home:
+            return [home]
+        # Only in their own files do steps guard the quorum, a work_dir, and the credentials in a URL.
+        if not _digest(value or "") and (name in source.znodes or not flags.holds_state(name)):
+            if current and _is_editable(current, flags) and not _is_expanded(current, flags):
+                return [_in_place(name, value, current, source)]
+            if edit and (current is None or current.is_known):
+                return [edit]
+    raise _refusal(name, value, current, flags)
+
+
+def _declared_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
+    source, current = flags.source, flags.upcoming.get(name)
+    edits: list[Edit]
+    if source.home(name, value).value is None:  # also a switch that is turned off by leaving it out
+        edits, unwanted = [], [flag for flag in flags.assigned if flag.name == name]
+    elif current and _same(name, current.value, value or "", flags):
+        edits, unwanted = [], []
+    else:
+        if current and _is_editable(current, flags):
+            edit: Edit | None = _in_place(name, value, current, source)
+        else:
+            edit = source.on(flags.launch).placed(name, value, current, flags.launch)
+        if edit is None or (edit.variable and not _can_assign(edit, flags)):
+            raise _refusal(name, value, current, flags)
+        is_respelled = current and not current.variable and current.origin != edit.origin
+        is_renamed = current and edit.variable and current.variable != edit.variable
+        edits, unwanted = [edit], [current] if current and (is_respelled or is_renamed) else []
+    for flag in unwanted:
+        if not _is_editable(flag, flags):
+            raise _refusal(name, value, flag, flags)
+        edits.insert(0, Edit(name, None, flag.path, flag.variable))
+    if edits:
+        flags.require_own_unit()
+    return edits
+
+
+def _in_place(name: str, value: str | None, current: ConfiguredFlag, source: FlagSource) -> Edit:
+    if current.variable:
+        return source.as_variable(name, value, current.path, current.variable)
+    home = source.home(name, value)
+    return Edit(name, value, current.path, text=value) if home.variable else home
+
+
+def _is_editable(flag: ConfiguredFlag, flags: Flags) -> bool:
+    """Return whether a setting is in the file of a flag, or in a plain file of variables of this daemon alone."""
+    source, launch = flags.source, flags.launch
+    if not flag.variable:
+        return flags.uses_script and flag.path.startswith(f"{source.directory or '?'}/")
+    if flag.path == source.drop_in:
+        return True
+    is_start = flag.path in launch.unit_files or (launch.next_start and flag.path == launch.next_start.place)
+    is_wrapper = flag.path not in source.defaults and launch.files.get(flag.path, "#!").startswith("#!")
+    if is_start or is_wrapper or source.is_shared(flag.path) or not _assignments(flag.variable, flag.path, flags):
+        return False
+    return _can_assign(Edit(flag.name, None, flag.path, flag.variable), flags)
+
+
+def _can_assign(edit: Edit, flags: Flags) -> bool:
+    """Return whether one line can replace all that assign a variable in a file, and they do nothing else."""
+    text, lines = flags.launch.files.get(edit.path, ""), _assignments(edit.variable, edit.path, flags)
+    mentions = re.findall(rf"(?m)^[^#\n]*\b{edit.variable}\+?=", text)
+    is_plain = len(mentions) == len(lines) and all(_ONE_ASSIGNMENT.fullmatch(rest) for _, rest in lines)
+    # systemd 219 takes a backslash for an escape even inside single quotes.
+    is_escaped = "\\" in (edit.text or "") and edit.path not in flags.source.scripts
+    return edit.path == flags.source.drop_in or (is_plain and not is_escaped)
+
+
+def _assignments(variable: str, path: str, flags: Flags) -> list[tuple[str, str]]:
+    """Return the lines of a file that begin by assigning a variable: `export ` if they have it, and their rest."""
+    return re.findall(rf"(?m)^(export[ \t]+)?{variable}=(.*)$", flags.launch.files.get(path, ""))
+
+
+def _is_expanded(flag: ConfiguredFlag, flags: Flags) -> bool:
+    return any(re.search("[$`]", rest) for _, rest in _assignments(flag.variable, flag.path, flags))
+
+
+def _is_argument(flag: ConfiguredFlag, source: FlagSource) -> bool:
+    """Return whether the start script puts a flag on the command line."""
+    return source.flag_of(flag.variable) is not None if flag.variable else source.reads(flag.path)
+
+
+def _comes_from_url_file(current: ConfiguredFlag, flags: Flags) -> bool:
+    files = flags.launch.files
+    text = files.get(current.path, " ".join(flags.references))
+    return ZK_FILE in text and files.get(ZK_FILE, "").strip() == current.value
+
+
+def _is_spelled_alike(edit: Edit, current: ConfiguredFlag, flags: Flags) -> bool:
+    """Return whether an edit would leave the content of its file as it is."""
+    if edit.variable:
+        _, line = _line(edit, flags)
+        return line in flags.launch.files.get(edit.path, line).splitlines()
+    is_referenced = current.value in (flags.launch.files.get(text[7:].strip(), "").strip() for text in flags.references)
+    return current.value == edit.value and edit.path not in flags.unterminated and not is_referenced
+
+
+def _refusal(name: str, value: str | None, current: ConfiguredFlag | None, flags: Flags) -> StepFailed:
+    start, unit = flags.launch.next_start, flags.source.unit
+    place = current.origin if current else start.place if start else "its command line"
+    option = name if is_variable(name) else f"--{name}"
+    if current and not current.is_known:
+        hint = (
+            "write the value there as plain text; or restart the daemon by hand: a slave after a drain, a master on "
+            f"{KEEP_QUORUM}"
+        )
+        return StepFailed(f"{place}: could not determine {option} of {unit} without running it", hint)
+    return StepFailed(
+        f"{place}: {option} of {unit} is {shown(current.value) if current else 'not set'}, "
+        f"expected {'not set' if value is None else shown(hidden(name, value))}; the runbook cannot change that there",
+        "set it there and run this again, or give the parameters the current value",
+    )
+
+
+def _digest(url: str) -> str:
+    return "" if url == without_digest(url) else url.rpartition("@")[0]
+
+
+# steps
+
+
+def write(edits: Sequence[Edit], flags: Flags, files: Sequence[Step] = ()) -> Iterator[Step]:
+    """Yield the steps that make edits. `files`: steps that take the place of the plain one for their path."""
+    source, special = flags.source, {path: step for step in files for path in step.touches}
+    has_files = any(edit.value is not None and not edit.variable for edit in edits)
+    if has_files and (flags.lacks_directory or source.directory in special):
+        yield Directory(source.directory)
+    for edit in edits:
+        if not edit.variable:
+            yield special.get(edit.path) or _file(edit, flags)
+    for path in dict.fromkeys(edit.path for edit in edits if edit.variable):
+        lines = tuple(_line(edit, flags) for edit in edits if edit.path == path)
+        if path == source.drop_in:
+            yield Directory(path.rpartition("/")[0])
+            lines = ((r"\[Service\]", "[Service]"), *lines)
+        step = special.get(path)
+        yield replace(step, lines=lines) if isinstance(step, Lines) else Lines(path, lines)
+
+
+def _file(edit: Edit, flags: Flags) -> Step:
+    if edit.value is None:
+        return Absent(edit.path)
+    if edit.name not in flags.source.own and edit.text and any(flag.origin == edit.path for flag in flags.assigned):
+        return Lines(edit.path, ((".*", edit.text),))  # it keeps the mode that its administrator chose
+    return File(edit.path, f"{edit.text}\n" if edit.text else "")
+
+
+def _line(edit: Edit, flags: Flags) -> tuple[str, str]:
+    """Return the pattern and the line of `Lines` for a variable."""
+    if edit.path == flags.source.drop_in:
+        escaped = re.sub(r'(["\\])', r"\\\1", edit.text or "").replace("%", "%%")
+        pattern, line = f'Environment="{edit.variable}=', f'Environment="{edit.variable}={escaped}"'
+    else:
+        exports = any(export for export, _ in _assignments(edit.variable, edit.path, flags))
+        text = f"`cat {ZK_FILE}`" if edit.text is None else shlex.quote(edit.text)
+        pattern, line = rf"\s*(export\s+)?{edit.variable}=", f"{'export ' if exports else ''}{edit.variable}={text}"
+    return pattern, "" if edit.value is None else line

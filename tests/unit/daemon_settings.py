@@ -1,0 +1,54 @@
+"""What the chapters write for a master, a slave or Marathon, without the steps that report drift or start it."""
+
+from __future__ import annotations
+
+from runbook.remote.engine.step import Step
+from runbook.services.common.daemon.flag_source import Edit
+from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.writing import edits_for, seen_from, unless_refused
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos import configuration
+from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.site import HostParameters, Site
+
+
+def source_of(site: Site, unit: str) -> FlagSource:
+    return marathon.flag_source(site) if unit == "marathon" else flag_source(unit, site)
+
+
+def new(site: Site, unit: str, host: HostParameters | None = None) -> Flags:
+    """A daemon that is not installed yet."""
+    return seen_from(site, host or site.hosts[0], Flags.unread(source_of(site, unit)))
+
+
+def edits(site: Site, flags: Flags) -> tuple[Edit, ...]:
+    host, unit = flags.host or site.hosts[0], flags.source.unit
+    if unit == "marathon":
+        own = marathon.desired(site, host)
+    elif unit == SLAVE:
+        own = configuration.desired_slave(site, host, docker=True)
+    else:
+        own = configuration.desired_master(site, host)
+    return edits_for({**own, **flags.declared}, flags)
+
+
+def written(site: Site, flags: Flags) -> dict[str, str | None]:
+    """The values that are written, by name; None for one that is removed."""
+    return {edit.name: edit.value for edit in edits(site, flags)}
+
+
+def settings(site: Site, flags: Flags) -> tuple[Step, ...]:
+    """The steps that write them, or the refusal. For a master, only flags with parameters of their own."""
+
+    def steps() -> tuple[Step, ...]:
+        if flags.source.unit == MASTER:
+            return mesos.master_settings(site, flags.host or site.hosts[0], flags)
+        write = configuration.written if flags.source.unit == SLAVE else marathon.written
+        return write(site, edits(site, flags), flags)
+
+    return unless_refused(flags, steps)
+
+
+def first_settings(site: Site, unit: str, host: HostParameters | None = None) -> tuple[Step, ...]:
+    return settings(site, new(site, unit, host))
