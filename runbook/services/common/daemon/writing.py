@@ -323,12 +323,15 @@ def _is_editable(flag: ConfiguredFlag, flags: Flags) -> bool:
 
 def _can_assign(edit: Edit, flags: Flags) -> bool:
     """Return whether one line can replace all that assign a variable in a file, and they do nothing else."""
+    source = flags.source
     text, lines = flags.launch.files.get(edit.path, ""), _assignments(edit.variable, edit.path, flags)
     mentions = re.findall(rf"(?m)^[^#\n]*\b{edit.variable}\+?=", text)
     is_plain = len(mentions) == len(lines) and all(_ONE_ASSIGNMENT.fullmatch(rest) for _, rest in lines)
     # systemd 219 takes a backslash for an escape even inside single quotes.
-    is_escaped = "\\" in (edit.text or "") and edit.path not in flags.source.scripts
-    return edit.path == flags.source.drop_in or (is_plain and not is_escaped)
+    is_escaped = "\\" in (edit.text or "") and edit.path not in source.scripts
+    # Marathon's start script splits the value of MARATHON_NAME into several arguments.
+    is_split = " " in (edit.text or "") and source.read_as_flag(edit.variable) and source.flag_of(edit.variable)
+    return edit.path == source.drop_in or (is_plain and not is_escaped and not is_split)
 
 
 def _assignments(variable: str, path: str, flags: Flags) -> list[tuple[str, str]]:

@@ -374,3 +374,17 @@ def test_what_runs_beyond_the_own_flags_can_be_declared() -> None:
     declared = read(site(), SLAVE, host).declarable(host.facts())
     assert declared == {"gc_delay": "2days", "GLOG_v": "1", "quiet": "false"}
     assert applied(SLAVE, host, dict(declared)) == {}
+
+
+def test_a_drop_in_beside_a_unit_of_debian_is_read() -> None:
+    unit = "/lib/systemd/system/mesos-slave.service"
+    host = ModelHost().write(unit, "[Service]\nExecStart=/usr/sbin/mesos-slave\n").unit(SLAVE, fragment=unit)
+    host.write(f"{unit}.d/gc.conf", "[Service]\nEnvironment=MESOS_GC_DELAY=1days\n")
+    assert read(site(), SLAVE, host).value("gc_delay") == "1days"
+    assert applied(SLAVE, host, {"gc_delay": "2days"}).keys() == {DROP_IN.format(SLAVE)}
+
+
+def test_a_value_that_the_script_of_marathon_would_split_is_refused() -> None:
+    host = install_marathon(ModelHost(), variables={"MARATHON_HTTP_REALM": "shop"})
+    with pytest.raises(StepFailed, match="MARATHON_HTTP_REALM in /etc/default/marathon"):
+        applied("marathon", host, {"http_realm": "our shop"})
