@@ -74,7 +74,7 @@ def unpackaged(host: HostFacts, units: Iterable[str]) -> tuple[DaemonSupport, st
         if unit not in DOCKER and (contained := in_container(host, unit)):
             support = support_for(host.need(Platform()), container=contained.container.name)
             return support, _version_of(host, unit, contained.process)
-        if package_manager(host) != "rpm" and host.value(Unit(unit)):  # it is stopped
+        if package_manager(host) != "rpm" and host.value(Unit(unit)) is not None:  # it is stopped
             return support_for(host.need(Platform())), ""
     return None
 

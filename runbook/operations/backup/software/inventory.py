@@ -125,7 +125,7 @@ class HostSoftware:
             if "docker" in host.roles:
                 return replace(software, images=_images(facts, [image.tag for image in site.images.values()]))
         except FactUnknown as error:
-            if site.docker.package in software.needs or facts.value(ProgramPath("docker")):
+            if site.docker.package in software.needs or facts.value(ProgramPath("docker")) is not None:
                 return replace(software, failure=f"Docker does not answer: {error.cause}")
         return software
 
