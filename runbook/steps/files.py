@@ -316,15 +316,6 @@ class Lines(EditedFile):
         return before if after == before + b"\n" else after
 
 
-def shell_variables(path: str, variables: Mapping[str, str]) -> Lines:
-    """Return the step that sets variables in a file that a shell reads, and removes those with an empty value.
-
-    Values must already be quoted for the shell.
-    """
-    lines = ((rf"\s*(export\s+)?{name}=", f"{name}={value}" if value else "") for name, value in variables.items())
-    return Lines(path, tuple(lines))
-
-
 _PUT_AWAY = """\
 put_away() {{
   b=$RUNBOOK_BACKUP
