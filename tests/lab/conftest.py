@@ -65,8 +65,9 @@ ROLLOUTS = {"plan": "plan", "first": "apply", "second": "apply", "verify": "veri
 """The mode of each rollout."""
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Mark the tests on nodes, and bring them into order. Others stay where they are."""
+    config.hook.pytest_deselected(items=[item for item in items if not _fits_its_layout(item)])
     items[:] = filter(_fits_its_layout, items)
     here = Path(__file__).parent
     places = [place for place, item in enumerate(items) if item.path.parent == here]

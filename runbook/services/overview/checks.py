@@ -250,7 +250,11 @@ def _disk(site: Site, report: HostReport) -> Finding:
 
 
 def _tools(site: Site, report: HostReport) -> Finding:
-    if containers := report.containers(site):
+    try:
+        containers = report.containers(site)
+    except FactUnknown:  # the check of the ports reports it
+        containers = {}
+    if containers:
         evidence = f"{'; '.join(map(str, containers.values()))}: the chapter of such a daemon is refused"
         return report.problem("in containers", evidence, "name the chapters of the other daemons with --chapters")
     roles = report.host.roles

@@ -26,7 +26,9 @@ running_user() {
 }
 as_user() {
   _user=$1; shift
-  if [ "$_user" = "$(id -un)" ]; then "$@"; else runuser -u "$_user" -- "$@"; fi
+  if [ "$_user" = "$(id -un)" ]; then "$@"
+  elif command -v runuser >/dev/null; then runuser -u "$_user" -- "$@"
+  else su -s /bin/sh -- "$_user" -c 'exec "$@"' sh "$@"; fi
 }
 await() {
   n=0
