@@ -50,10 +50,10 @@ COMMON_VALUES = {
     "mysql.database": "shop",
     "mysql.user": "clerk",
     "registry.port": 5000,
-    "zookeeper.log_dir": "/var/log/zookeeper",
 }
 VALUES = {
     "ansible": {
+        "zookeeper.log_dir": "/var/log/zookeeper",
         "zookeeper.home": "/opt/zookeeper-3.4.12",
         "zookeeper.conf_dir": "/opt/zookeeper-3.4.12/conf",
         "zookeeper.sync_limit": 2,
@@ -64,6 +64,7 @@ VALUES = {
         "registry.data_dir": "/opt/registry",
     },
     "puppet": {
+        "zookeeper.log_dir": "/var/log/zookeeper",
         "zookeeper.conf_dir": "/etc/zookeeper/conf",
         "mesos.master.work_dir": "/var/lib/mesos",
         "mesos.slave.work_dir": "/var/lib/mesos-agent",
@@ -72,6 +73,7 @@ VALUES = {
         "registry.data_dir": "/srv/images",
     },
     "chef": {
+        "zookeeper.log_dir": "/var/log/zookeeper",
         "zookeeper.home": "/opt/zookeeper/current",
         "zookeeper.data_dir": "/data/zookeeper",
         "zookeeper.init_limit": 12,
@@ -84,6 +86,7 @@ VALUES = {
         "registry.data_dir": "/data/registry",
     },
     "debian": {
+        "zookeeper.log_dir": "/var/log/zookeeper",
         "zookeeper.home": "/usr/share/zookeeper",
         "zookeeper.user": "zookeeper",
         "mesos.version": "0.28.0-2.0.16.debian81",

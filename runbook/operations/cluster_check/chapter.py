@@ -97,9 +97,7 @@ class ClusterCheck(Chapter):
         self.store(baseline.NAME, lambda: hosts.measured(numbers, now))
         judged = [item for name, host in numbers.items() for item in hosts.judge(name, host, limits, earlier, now)]
         judged += zookeeper.judge(ensemble, limits)
-        on_host = self.hosts("zookeeper").only(
-            *(name for name in numbers if "zookeeper" not in numbers[name].containers)
-        )
+        on_host = self.hosts("zookeeper").only(*(name for name in numbers if numbers[name].has_on_host("zookeeper")))
         judged += zookeeper.after_reboot(self.site, on_host.examine(zookeeper.starts_at_boot))
         judged += scheduling.judge(scheduler, limits, now)
         docker = {name: host.docker for name, host in numbers.items() if host.docker}

@@ -45,7 +45,7 @@ class HostNumbers:
 
     logs: kB by directory, without those that took too long to measure. certificates: their content by path.
     docker: its version, if that is known. unread: a finding for each part that could not be read.
-    containers: those of the daemons. of_containers: the findings about them.
+    containers: those of the daemons, if they are known. of_containers: the findings about them.
     """
 
     output: Output
@@ -56,8 +56,12 @@ class HostNumbers:
     certificates: dict[str, bytes] = field(default_factory=dict, repr=False)
     docker: str = ""
     unread: list[Finding] = field(default_factory=list)
-    containers: Mapping[Role, DaemonContainer] = field(default_factory=dict)
+    containers: Mapping[Role, DaemonContainer] | None = None
     of_containers: list[Finding] = field(default_factory=list)
+
+    def has_on_host(self, role: Role) -> bool:
+        """Return whether the daemon of a role is known to have no container."""
+        return self.containers is not None and role not in self.containers
 
     def usage(self, kind: str) -> dict[str, tuple[int, int]]:
         """Return the used and the free kB (`disk`) or inodes of each filesystem, by its mount point."""
@@ -97,10 +101,11 @@ def read(site: Site, host: HostParameters, output: Output, facts: HostFacts) -> 
     with part("the time of the last boot"):
         numbers.uptime = facts.need(Clock()).uptime
         numbers.boot = facts.need(BOOT_ID).text.strip()
+    mounts: list[str] = []
     with part("the containers of the daemons"):
         numbers.containers = daemon_containers(site, facts, host.roles)
+        mounts += (path for container in numbers.containers.values() for path in container.directories)
         numbers.of_containers = list(containers.findings(facts, numbers.containers.values()))
-    mounts = [path for container in numbers.containers.values() for path in container.directories]
     logs += map(QuickUsage, dict.fromkeys(path for path in mounts if _LOG_DIRECTORY.fullmatch(path)))
     facts.load([*map(Disk, mounts), *logs])
     for path in dict.fromkeys([*paths, *mounts]):

@@ -77,7 +77,7 @@ class MesosChapter(Chapter):
         return program_of(self.site, self.program)
 
     def examine_site(self) -> None:
-        refuse_containers(self.members.selected(), steps.ROLES[self.program])
+        refuse_containers(self.members.selected(), *self.needs)
 
     def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""

@@ -164,7 +164,7 @@ def _serves(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
 
 
 def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
-    if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")):
+    if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")) is not None:
         return True
     unit = host.value(Unit(PROGRAMS[role]))
     return unit is not None and unit.load == "loaded" and not _STARTS.search(unit.properties.get("ExecStart", ""))

@@ -225,6 +225,8 @@ def test_the_daily_check_measures_the_disks_of_the_mounts() -> None:
     host.given |= {Disk("/srv/zk"): disk(GB, "/srv"), Disk("/sys"): disk(0, "/sys")}
     numbers = host_checks.read(SITE, NODE1, Output(status=0), host.facts())
     assert (set(numbers.usage("disk")), numbers.unread) == ({"/", "/srv"}, [])
+    assert (numbers.has_on_host("zookeeper"), numbers.has_on_host("marathon")) == (False, True)
+    assert not host_checks.read(SITE, NODE1, Output(status=0), silenced(host).facts()).has_on_host("zookeeper")
 
 
 @pytest.mark.parametrize(("mounts", "root"), [({"/work": "/srv/slave"}, "/srv/slave"), ({}, "/proc/40/root/work")])
