@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError, TunnelFailed
-from runbook.facts import HostFacts
+from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus
@@ -73,8 +73,11 @@ class HostReport:
         return {path: self.facts.need(Disk(path)) for path in required_space(site, self.host)}
 
     def containers(self, site: Site) -> dict[Role, DaemonContainer]:
-        """Return the containers of the host's daemons. Raises FactUnknown."""
-        return daemon_containers(site, self.facts, self.host.roles)
+        """Return the containers of the host's daemons, as far as they are known. Each chapter asks again."""
+        try:
+            return daemon_containers(site, self.facts, self.host.roles)
+        except FactUnknown:
+            return {}
 
     @property
     def skew(self) -> float:
