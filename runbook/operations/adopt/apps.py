@@ -66,7 +66,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
             result.images[MYSQL] = familiar(image_of(app))
             result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
             continue
-        if any(volume.mounted_at.rstrip("/") == DATA for volume in data_volumes(app)):
+        if has_mysql_data(app):
             hint = "a backup dumps only the app in the section `mysql`: save this one with --data, or by other means"
             result.findings.append(Finding("", "6: a MySQL among the apps", name, hint, Severity.WARNING))
         if database is None and name.partition("/")[0] == MYSQL:
@@ -206,6 +206,11 @@ def mysql_id(running: Sequence[App]) -> str | None:
     named = [app["id"] for app in running if app["id"].strip("/") == MYSQL and docker_of(app)]
     ids: list[str] = named or [app["id"] for app in running if _is_mysql(app) and not is_temporary(app)]
     return ids[0] if len(ids) == 1 else None
+
+
+def has_mysql_data(app: App) -> bool:
+    """Return whether an app has a volume at the data directory of MySQL."""
+    return any(volume.mounted_at.rstrip("/") == DATA for volume in data_volumes(app))
 
 
 def _is_mysql(app: App) -> bool:

@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 import pandas as pd
 
 from runbook.facts.system import DaemonSupport, SupportLevel
-from runbook.operations.adopt.apps import mysql_id
+from runbook.operations.adopt.apps import has_mysql_data, mysql_id
 from runbook.operations.adopt.discovery import Discovery, is_address
 from runbook.operations.adopt.draft import ClusterHost, Draft
 from runbook.operations.adopt.survey import UNITS
 from runbook.operations.adopt.workload import Workload
 from runbook.operations.adopt.writing import WIDTH
 from runbook.secrets import mask
-from runbook.services.marathon.apps import App, image_of
+from runbook.services.marathon.apps import App, docker_of, image_of
 from runbook.services.marathon.temporary import is_temporary
 from runbook.site import ROLES, Role, Site
 from runbook.views.tables import Table
@@ -90,7 +90,7 @@ class ServiceInventory:
         lines = ["The services when this file was written:"]
         for row in self._merged():
             title = f"{row.service} on {row.host}" if row.host else row.service
-            started_by = row.started_by and f", started by {row.started_by}"
+            started_by = "" if row.started_by in ("", UNKNOWN) else f", started by {row.started_by}"
             lines += _wrapped(f"{title}: {row.found}{started_by}", 2)
             for name, text in (("the runbook can", row.can), ("NOT ASKED", row.unasked)):
                 lines += _wrapped(f"{name}: {text}", 6) if text else ()
@@ -191,7 +191,10 @@ def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Worklo
     if not any("registry" in host.roles for host in draft.found):
         hidden = [host.name for host in draft.found if host.survey is None or host.survey.containers.problem]
         unasked = f"the containers of {', '.join(hidden)}" if hidden else ""
-        yield FoundService("", "registry", UNKNOWN if hidden else "none on these hosts", unasked=unasked)
+        found = UNKNOWN if hidden else "no container on these hosts"
+        if used := _registries(workload):
+            found += f"; apps pull from {', '.join(used)}"
+        yield FoundService("", "registry", found, unasked=unasked)
     if workload.problem:
         yield FoundService("", "apps", UNKNOWN, unasked=_joined([workload.problem]))
         yield FoundService("", "mysql", UNKNOWN, unasked="it would be one of the apps")
@@ -205,7 +208,10 @@ def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Worklo
             found += f"; {plural(len(workload.pods), 'pod')}, not in the parameters"
         yield FoundService("", "apps", found)
         if database is None:
-            yield FoundService("", "mysql", "none among the apps")
+            similar = ", ".join(app["id"] for app in apps if has_mysql_data(app))
+            yield FoundService(
+                "", "mysql", f"{similar} (under `apps`: not dumped)" if similar else "none among the apps"
+            )
         else:
             yield FoundService(site.mysql.host or "", "mysql", image_of(database), f"app {database['id']}")
     if discovery.frameworks is None:
@@ -214,6 +220,12 @@ def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Worklo
         yield FoundService("", "frameworks", f"{', '.join(discovery.frameworks)} (not in the parameters)")
     else:
         yield FoundService("", "frameworks", "none besides Marathon")
+
+
+def _registries(workload: Workload) -> list[str]:
+    """Return the registries in the names of the apps' images. A first part is one if it has a dot or a port."""
+    names = (image_of(app).partition("/") for app in workload.apps if docker_of(app))
+    return sorted({first for first, slash, _ in names if slash and ("." in first or ":" in first)})
 
 
 def _database(workload: Workload) -> App | None:

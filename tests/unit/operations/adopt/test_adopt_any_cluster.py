@@ -89,6 +89,7 @@ class Cluster:
     silent: set[str] = field(default_factory=set)
     znodes: dict[str, bytes] = field(default_factory=znodes)
     frameworks: list[FrameworkRecord] = field(default_factory=list)
+    apps: list[dict[str, Any]] = field(default_factory=lambda: apps(SITE))
     skipped: dict[str, list[str]] = field(default_factory=dict)
 
     def __getitem__(self, name: str) -> ModelHost:
@@ -136,7 +137,7 @@ class Cluster:
 
     def marathon(self, *_: object, **__: object) -> Any:
         self.require("marathon")
-        running = apps(SITE)
+        running = self.apps
         info = {"leader": f"{IPS[1]}:8280", "zookeeper_config": {"zk": SITE.marathon_zk}}
         database = running[-1] | {"tasks": [{"host": IPS[1]}]}
         return nullcontext(SimpleNamespace(apps=lambda: running, app=lambda _: database, pods=list, info=lambda: info))
@@ -261,7 +262,7 @@ def test_paths_of_containers_are_those_on_the_host(cluster: Cluster) -> None:
     assert inside == ["zookeeper.conf_dir", "mesos.master.work_dir"]
     assert row(result, "marathon", "node2").started_by == "container marathon"
     assert (level(result, "marathon", "node2"), result.services.can_verify) == (SupportLevel.READ, False)
-    assert row(result, "registry").found == "none on these hosts"
+    assert row(result, "registry").found == "no container on these hosts"
 
 
 # one unknown fact
@@ -353,6 +354,17 @@ def test_a_host_with_only_zookeeper_leads_to_the_cluster(cluster: Cluster) -> No
             path: file for path, file in model.files.items() if "mesos" not in path and "marathon" not in path
         }
     assert_whole(cluster.adopt())
+
+
+def test_a_registry_and_a_mysql_without_parameters_are_named(cluster: Cluster) -> None:
+    cluster.hosts["node3"] = model_of(SITE, SITE.hosts[2].model_copy(update={"roles": SITE.hosts[0].roles}))
+    cluster["node3"].given[FileDigest] = None
+    volume = {"hostPath": "/srv/db", "containerPath": "/var/lib/mysql", "mode": "RW"}
+    container = {"docker": {"image": "hub.example.org/mariadb:10"}, "volumes": [volume]}
+    cluster.apps = [{"id": "/db", "cpus": 1, "mem": 64, "instances": 1, "container": container}]
+    result = cluster.adopt()
+    assert row(result, "registry").found == "no container on these hosts; apps pull from hub.example.org"
+    assert row(result, "mysql").found == "/db (under `apps`: not dumped)"
 
 
 def test_other_frameworks_are_named(cluster: Cluster) -> None:
