@@ -14,6 +14,7 @@ from runbook.facts import Unknown
 from runbook.facts.container_files import ContainerFile
 from runbook.facts.files import FileDigest
 from runbook.facts.packages import PackageVersion, RpmFile
+from runbook.facts.system import HelpText
 from runbook.operations.adopt.discovery import Access, Discovery, members
 from runbook.operations.adopt.survey import HostSurvey, daemon_steps
 from runbook.services.common.daemon.addresses import ip_of
@@ -28,6 +29,8 @@ from runbook.site import HostParameters, Site
 
 PRELIMINARY = Access().site(["198.51.100.11"])
 STEPS = daemon_steps(PRELIMINARY)
+USAGE = "  --gc_delay=VALUE  \n  --offer_timeout=VALUE  \n"
+"""A part of what Mesos prints for `--help`."""
 Edit = Callable[[ModelHost], object]
 
 
@@ -62,6 +65,7 @@ def model_of(site: Site, host: HostParameters, edit: Edit | None = None) -> Mode
     model.write("/etc/mesos/zk", f"{site.mesos_zk}\n").write(site.syslog.config, rules(site))
     model.write(f"/var/lib/runbook/artifacts/{'a' * 64}/marathon.rpm", "")
     model.given |= {FileDigest: "a" * 64, RpmFile: PackageVersion("marathon", site.marathon.version)}
+    model.given[HelpText] = USAGE
     model.given[ContainerFile(site.registry_web.container, CONFIG)] = Unknown("no such file")
     if "docker" in host.roles:
         model.unit("docker", 7).run(7, "/usr/bin/dockerd")
@@ -83,7 +87,7 @@ def _zookeeper(model: ModelHost, site: Site, host: HostParameters) -> None:
         "syncLimit": zookeeper.sync_limit,
         "dataDir": zookeeper.data_dir,
         "clientPort": zookeeper.client_port,
-        "autopurge.purgeInterval": 24,
+        **site.declared(host, "zookeeper"),
         **server_lines(site),
     }
     config = f"{zookeeper.conf_dir}/zoo.cfg"

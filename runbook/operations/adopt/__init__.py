@@ -10,6 +10,7 @@ draft        the parameters while they are being read
 reconciling  where the hosts differ from the lists of members, masters, slaves and instances
 ensemble     the section `zookeeper`
 mesos        the section `mesos`
+declared     `flags` and `settings`, for the site or for single hosts
 workload     the apps and pods that Marathon reports
 apps         Marathon's apps, the app of MySQL, and the secrets in their environment
 containers   the registry and its web UI

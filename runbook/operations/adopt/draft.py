@@ -172,10 +172,6 @@ class Draft:
         """Return the file names of a unit's drop-ins that no package installed, on any host."""
         return sorted({name for survey in self.having().values() for name in survey.daemon(unit).drop_ins})
 
-    def foreign(self, unit: str) -> list[str]:
-        """Return the names of a daemon's flags and variables that the parameters do not define, on any host."""
-        return sorted({name for survey in self.having().values() for name in survey.daemon(unit).foreign})
-
 
 def most_common(values: Sequence[Value]) -> Value | None:
     """Return the first of the most common values; None if there is none."""

@@ -13,8 +13,7 @@ from runbook.findings import Finding
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.survey import HostSurvey, number
-from runbook.services.zookeeper.config import ServerLine, foreign_properties, foreign_settings
-from runbook.site.schema import SiteParameters
+from runbook.services.zookeeper.config import ServerLine
 
 
 def zookeeper(draft: Draft) -> Section:
@@ -22,21 +21,11 @@ def zookeeper(draft: Draft) -> Section:
     asked = draft.having("zookeeper")
     members = {host.name: host.member for host in draft.hosts if "zookeeper" in host.roles}
     configs = {host: member.config for host, member in members.items() if member.config.values}
-    lines = {key: line for config in configs.values() for key, line in config.servers.items()}
     servers = {myid: server for survey in asked.values() for myid, server in survey.servers.items()}
     voters = _members(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = ports[0] if ports else (None, None)
     client_port = next((server.client_port for server in servers.values() if server.client_port), 2181)
-    allowed = SiteParameters.model_fields["zookeeper"].get_default().allowed_settings
-    foreign = dict.fromkeys(
-        name
-        for survey in asked.values()
-        for name in (
-            *foreign_settings(survey.member.config, allowed, lines),
-            *foreign_properties(survey.member.command, allowed),
-        )
-    )
 
     def setting(name: str, key: str, default: int) -> int | None:
         # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
@@ -65,7 +54,6 @@ def zookeeper(draft: Draft) -> Section:
         "tick_time": setting("tick_time", "tickTime", 3000),
         "init_limit": setting("init_limit", "initLimit", 10),
         "sync_limit": setting("sync_limit", "syncLimit", 5),
-        "allowed_settings": [*allowed, *foreign],
     }
 
 

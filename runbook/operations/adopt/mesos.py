@@ -50,7 +50,6 @@ def _master(draft: Draft, masters: Mapping[str, DaemonSurvey]) -> Section:
         "work_dir": _directory(draft, "mesos.master.work_dir", masters),
         "log_dir": _directory(draft, "mesos.master.log_dir", masters),
         "allow_even": needs_allow_even(sum("mesos_master" in host.roles for host in draft.hosts)),
-        "allowed_flags": draft.foreign(MASTER),
         "allowed_drop_ins": draft.drop_ins(MASTER),
     }
 
@@ -65,7 +64,6 @@ def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
         **_resources(draft, slaves),
-        "allowed_flags": draft.foreign(SLAVE),
         "allowed_drop_ins": draft.drop_ins(SLAVE),
     }
 

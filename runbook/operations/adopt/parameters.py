@@ -15,6 +15,7 @@ from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Severity
 from runbook.images import UNKNOWN_SHA256
 from runbook.operations.adopt import apps, containers
+from runbook.operations.adopt.declared import declare
 from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
 from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, most_common, without_defaults
 from runbook.operations.adopt.ensemble import zookeeper
@@ -28,6 +29,7 @@ from runbook.services.marathon.apps import App, hosts_of
 from runbook.services.marathon.steps import PORT
 from runbook.services.mesos.flags import runs_docker
 from runbook.site import ROLES, Role
+from runbook.site.declared import DECLARED_IN
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
 
@@ -49,6 +51,8 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     for section, values in recognised(discovery.surveys, access.ca).items():
         draft.data[section] |= {name: value if isinstance(value, int) else str(value) for name, value in values.items()}
     draft.data["docker"] = _docker(draft)
+    for role in DECLARED_IN:
+        declare(draft, role)
     images = _containers(draft)
     adopted = apps.adopted(running, _slaves(discovery, draft, running))
     draft.data |= {"mysql": adopted.mysql, "apps": adopted.apps}
@@ -121,7 +125,7 @@ def _marathon(draft: Draft) -> Section:
         "http_port": number(draft.common("marathon.http_port", ports)),
         "zk_path": marathon_path(list(daemons.values())),
         "libprocess_port": number(port) or None,
-        "allowed_flags": sorted({*draft.foreign("marathon"), *(["mesos_user"] if keeps_user else [])}),
+        "allowed_flags": ["mesos_user"] if keeps_user else [],
         "allowed_drop_ins": draft.drop_ins("marathon"),
     }
 

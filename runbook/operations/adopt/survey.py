@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from runbook.errors import StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.daemons import ProcessSearch
-from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD
+from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, daemon_json
 from runbook.facts.files import FileDigest, matching_files, text_of
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage, RpmFile
@@ -28,11 +28,12 @@ from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.reports import USUAL_PORTS, ServiceReport
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.flags import ConfiguredFlag, Flags
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal
+from runbook.services.docker import settings as docker_settings
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import steps as mesos
@@ -60,7 +61,8 @@ _LEADER_FLAGS = {MASTER: "zk", SLAVE: "master", marathon.PROGRAM: "master"}
 class DaemonSurvey:
     """A daemon on one host: whether it runs, its flags, and its drop-ins that no package installed.
 
-    `problem`: why the host does not show it. `report`: its own answer, if it was asked.
+    `problem`: why the host does not show it. `report`: its own answer, if it was asked. `declarable`: its settings
+    that have no parameter of their own, as far as `flags` or `settings` may have them.
     """
 
     running: bool = False
@@ -69,6 +71,7 @@ class DaemonSurvey:
     process: DaemonProcess | None = None
     problem: str = ""
     report: ServiceReport | None = None
+    declarable: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     @classmethod
     def read(cls, step: PackagedDaemon, host: HostFacts) -> DaemonSurvey:
@@ -84,13 +87,25 @@ class DaemonSurvey:
                 daemon = cls(True, process=process)
             if step.unit_on(host).active in ("active", "activating", "reloading"):
                 daemon = replace(daemon, running=True)
-            return replace(daemon, drop_ins=tuple(file.name for file in step.foreign_drop_ins(host)))
+            daemon = replace(daemon, drop_ins=tuple(file.name for file in step.foreign_drop_ins(host)))
+            if daemon.flags and daemon.is_known:
+                return replace(daemon, declarable=daemon.flags.declarable(host))
+            if daemon.flags is None and daemon.running:
+                return replace(daemon, declarable=docker_settings.declarable(daemon_json(host)))
+            return daemon
         except StepFailed as error:
             return replace(daemon, problem=error.message)
 
     def reporting(self, report: ServiceReport) -> DaemonSurvey:
         """Return the daemon with its own answer. One that answers runs, also if its process was not found."""
         return replace(self, report=report, running=self.running or not report.problem)
+
+    @property
+    def unfiled(self) -> list[ConfiguredFlag]:
+        """The further flags of a process that no unit started, so that no file of the host is known to set them."""
+        if self.flags is None or self.process is None or self.process.unit:
+            return []
+        return [flag for flag in self.flags.running.values() if flag.is_flag and flag.name not in self.flags.source.own]
 
     @property
     def reported(self) -> Mapping[str, str]:
@@ -133,15 +148,6 @@ class DaemonSurvey:
             return process.environment.get(name)
         variable = self.flags.upcoming.get(self.flags.source.read_as_flag(name) or name)
         return variable.value if variable else None
-
-    @property
-    def foreign(self) -> tuple[str, ...]:
-        """The names of the flags and variables that the parameters do not define."""
-        return (
-            tuple(dict.fromkeys(flag.variable or flag.name for flag in self.flags.foreign(frozenset())))
-            if self.flags
-            else ()
-        )
 
 
 def _docker_process(host: HostFacts) -> DaemonProcess | None:

@@ -67,7 +67,7 @@ hosts:
   - {{name: node5, address: 198.51.100.15, roles: [mesos_slave, docker]}}
 ssh: {{user: deploy, become: sudo, become_password: "env:RUNBOOK_SUDO", key: /srv/key, known_hosts: /srv/known}}
 zookeeper: {{data_dir: /data 1/zookeeper, pid_dir: /run 1/zookeeper, client_port: 2182, tick_time: 3000,
-  home: /opt 1/zookeeper-3, log_dir: /data 1/zookeeper - logs}}
+  home: /opt 1/zookeeper-3, log_dir: /data 1/zookeeper - logs, settings: {{autopurge.purgeInterval: 24}}}}
 mesos:
   version: 0.28.3-2.0.1
   zk_path: /other/mesos

@@ -27,7 +27,7 @@ from runbook.facts.files import FileDigest, FileText
 from runbook.facts.names import Interfaces
 from runbook.facts.packages import InstalledPackage, OwningPackage
 from runbook.facts.processes import Process
-from runbook.facts.system import HostPlatform, Platform, SupportLevel, SystemName, Uname
+from runbook.facts.system import HelpText, HostPlatform, Platform, SupportLevel, SystemName, Uname
 from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.operations.adopt import Access, Adoption, FoundService, adopt, adoption, listing, reports
@@ -66,6 +66,7 @@ FLAGS: Mapping[str, Mapping[str, str]] = {
         "executor_registration_timeout": "5mins",
         "resources": "ports:[8700-8800]",
         "master": SITE.mesos_zk,
+        "gc_delay": "2days",
     },
     "marathon": {"http_port": "8280", "master": SITE.mesos_zk, "zk": SITE.marathon_zk},
 }
@@ -199,6 +200,7 @@ def without_process(host: ModelHost, unit: str) -> None:
 
 def in_containers(ip: str, myid: int) -> ModelHost:
     host = networked(running_docker(), ip).install("docker-engine", "1.11.1-1")
+    host.given[HelpText] = None
     servers = "".join(f"{key}={value}\n" for key, value in server_lines(SITE).items())
     host.write("/proc/201/root/conf/zoo.cfg", f"dataDir=/data\ntickTime=2000\ninitLimit=7\n{servers}")
     host.write("/proc/201/root/data/myid", f"{myid}\n")
@@ -260,6 +262,7 @@ def test_paths_of_containers_are_those_on_the_host(cluster: Cluster) -> None:
     assert (site.mesos.slave.work_dir, site.apps.keys()) == ("/srv/mesos/slave", SITE.apps.keys())
     inside = [finding.evidence.partition(":")[0] for finding in result.findings if "only in a" in finding.cause]
     assert inside == ["zookeeper.conf_dir", "mesos.master.work_dir"]
+    assert (site.mesos.slave.flags, site.mesos.slave.allowed_flags) == ({"gc_delay": "2days"}, ())
     assert row(result, "marathon", "node2").started_by == "container marathon"
     assert (level(result, "marathon", "node2"), result.services.can_verify) == (SupportLevel.READ, False)
     assert row(result, "registry").found == "no container on these hosts"
@@ -400,6 +403,85 @@ def test_a_cluster_that_only_ssh_reaches_is_written(cluster: Cluster) -> None:
     assert [host.roles for host in result.site.hosts] == [host.roles for host in SITE.hosts]
     assert {row.service for row in result.services if row.found == "unknown"} >= {"apps", "mysql", "frameworks"}
     assert row(result, "mesos_master", "node1").unasked == "its API: mesos_master refused the connection"
+
+
+# flags and settings
+
+
+def edited(cluster: Cluster, files: Mapping[str, Mapping[str, str]]) -> None:
+    """Add lines to files before the daemons start. `files`: by the name of a host, or `all`."""
+    for host in SITE.hosts:
+
+        def edit(model: ModelHost, name: str = host.name) -> None:
+            for path, line in {**files.get("all", {}), **files.get(name, {})}.items():
+                model.write(path, f"{model.files[path].text if path in model.files else ''}{line}\n")
+
+        cluster.hosts[host.name] = model_of(SITE, host, edit)
+        cluster[host.name].given[FileDigest] = None
+
+
+def test_a_value_is_for_the_site_only_if_all_hosts_have_it(cluster: Cluster) -> None:
+    everywhere = {
+        "/etc/mesos-slave/gc_delay": "2days",
+        "/etc/marathon/conf/task_launch_timeout": "300000",
+        "/etc/zookeeper/conf/zoo.cfg": "maxClientCnxns=200",
+        "/etc/docker/daemon.json": '{"log-level": "warn"}',
+    }
+    own = {"/etc/mesos-slave/gc_delay": "3days", "/etc/mesos-master/offer_timeout": "1mins"}
+    edited(cluster, {"all": everywhere, "node2": own})
+    site = cluster.adopt().site
+    assert (site.mesos.slave.flags, site.mesos.master.flags) == ({}, {})
+    assert [host.slave.flags["gc_delay"] for host in site.hosts] == ["2days", "3days", "2days"]
+    assert [host.master.flags for host in site.hosts] == [{}, {"offer_timeout": "1mins"}, {}]
+    assert (site.marathon.flags, site.docker.settings) == ({"task_launch_timeout": "300000"}, {"log-level": "warn"})
+    assert site.zookeeper.settings["maxClientCnxns"] == "200"
+    assert site.marathon.allowed_flags == site.mesos.slave.allowed_flags == site.mesos.master.allowed_flags == ()
+
+
+def test_a_host_that_was_not_read_gets_no_value(cluster: Cluster) -> None:
+    edited(cluster, {"all": {"/etc/mesos-slave/gc_delay": "2days"}})
+    cluster.hosts["node3"] = Unknown("no route", HostUnreachable("no route", "correct it"))
+    site = cluster.adopt().site
+    assert [site.declared(host, "mesos_slave") for host in site.hosts] == [{"gc_delay": "2days"}] * 2 + [{}]
+
+
+def test_secrets_and_computed_values_are_only_allowed(cluster: Cluster) -> None:
+    everywhere = {
+        "/etc/marathon/conf/ssl_keystore_password": "hunter22",
+        "/etc/zookeeper/conf/zoo.cfg": "ssl.keyStore.password=hunter22",
+        "/etc/docker/daemon.json": '{"log-opts": {"splunk-token": "hunter22"}}',
+        "/etc/default/mesos-slave": "MESOS_GC_DELAY=2days",
+    }
+    edited(cluster, {"all": everywhere, "node1": {"/etc/default/mesos-slave": "MESOS_GC_DELAY=$(cat /etc/delay)"}})
+    result = cluster.adopt()
+    site = result.site
+    assert "hunter22" not in result.text
+    assert (site.marathon.allowed_flags, site.mesos.slave.allowed_flags) == (
+        ("ssl_keystore_password",),
+        ("MESOS_GC_DELAY",),
+    )
+    assert site.zookeeper.allowed_settings == (*SITE.zookeeper.allowed_settings, "ssl.keyStore.password")
+    assert site.declared(site.hosts[0], "mesos_slave") == {}
+    assert result.text.count("# found, but their values are not written") == 3
+
+
+def test_the_flags_of_a_daemon_without_a_unit_are_those_of_its_process(cluster: Cluster) -> None:
+    process = cluster["node3"].processes[PIDS["marathon"]]
+    without_process(cluster["node3"], "marathon")
+    cluster["node3"].run(process.pid, *process.arguments, "--mesos_role", "shop", "--ssl_keystore_password", "hunter22")
+    result = cluster.adopt()
+    assert row(result, "marathon", "node3").started_by == "no unit"
+    assert result.site.hosts[2].marathon.flags == {"mesos_role": "shop"}
+    assert result.site.marathon.allowed_flags == ("ssl_keystore_password",)
+    assert "hunter22" not in result.text
+
+
+def test_settings_of_containers_have_the_paths_of_the_host(cluster: Cluster) -> None:
+    for myid, ip in enumerate(IPS, start=1):
+        host = cluster.hosts[f"node{myid}"] = in_containers(ip, myid)
+        config = host.files["/proc/201/root/conf/zoo.cfg"]
+        host.write(config.path, f"{config.text}dataLogDir=/data/log\n")
+    assert cluster.adopt().site.zookeeper.settings == {"dataLogDir": "/srv/zk/log"}
 
 
 # what a parameter file refuses

@@ -10,6 +10,7 @@ import pytest
 from adopted_hosts import STEPS
 from model_host import ModelHost
 
+from runbook.facts.system import HelpText
 from runbook.operations.adopt import discovery
 from runbook.operations.adopt.draft import Draft
 from runbook.operations.adopt.listing import ClusterLists, ListedDaemon
@@ -31,7 +32,7 @@ ROLES = ["zookeeper", "mesos_master", "mesos_slave"]
 def daemon(unit: str, **flags: str) -> DaemonSurvey:
     """Return a daemon that no file of the package configures."""
     words = [f"/usr/sbin/{unit}", *(f"--{name}={value}" for name, value in flags.items())]
-    return DaemonSurvey.read(STEPS[unit], ModelHost().run(9, *words).facts())
+    return DaemonSurvey.read(STEPS[unit], ModelHost(given={HelpText: None}).run(9, *words).facts())
 
 
 def clone(number: int, members: list[str], url: str = "", itself: str = "") -> HostSurvey:
