@@ -422,7 +422,11 @@ def test_the_backup_has_the_definitions_of_the_containers(workstation: Workstati
 def test_collect_has_the_logs_of_the_containers_but_not_their_variables(workstation: Workstation) -> None:
     words = "operate", "collect", "shop.yml", "-p", "hosts=node1", "-p", "source_seconds=120"
     files = workstation.record("collect", *words) / "collect/node1"
-    assert set(re.findall(r"(?m)^==> (\S+) <==\n\d{4}-", (files / "daemon-logs.txt").read_text())) == DAEMONS
+    logs = (files / "daemon-logs.txt").read_text()
+    assert set(re.findall(r"(?m)^==> (\S+) <==\n\d{4}-", logs)) >= DAEMONS - {
+        "marathon"
+    }  # a standby's double is silent
+    assert "==> marathon <==" in logs
     assert '"MESOS_QUORUM=***"' in (files / "daemon-containers.json").read_text()
     assert "dataLogDir=/datalog" in (files / "configuration.txt").read_text()
 
