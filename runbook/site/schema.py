@@ -390,7 +390,7 @@ class SyslogParameters(Parameters):
 class MarathonParameters(DaemonParameters):
     """Marathon, installed from an RPM file (4.1, 4.2)."""
 
-    artifact: Slug = "marathon"  # the key of the RPM file under `artifacts`
+    artifact: Slug = "marathon"  # the key of the RPM file under `artifacts`; an installed Marathon needs no entry there
     package: Package = "marathon"  # the name of the package
     version: Version = "1.1.1-1.0.472.el7"  # its version-release
     http_port: Port = 8080  # for the API and the web UI (5.3)

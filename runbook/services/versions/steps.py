@@ -14,6 +14,7 @@ from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.routes import UPGRADE, Hop, refuse, require_hop
 from runbook.services.versions.table import CGROUP_V2, Component, VersionRange, conflict
+from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps import Package, Rpm
 from runbook.steps.installing import MARATHON, MESOS
 
@@ -111,6 +112,9 @@ class MarathonPackage(Rpm):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         if (change := super().plan(state, pending)) is None or change.kept:
             return change
+        if self.sha256 == UNKNOWN_SHA256:  # only `verify` gets here: the chapter refuses the other modes
+            summary = f"install {self.package} {self.version}, once its RPM file is provided"
+            change = replace(change, summary=summary, uploads=())
         hop = Hop(Component.MARATHON, installed_version(host_of(state), self.package), self.version)
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.mesos.version}))
