@@ -18,7 +18,7 @@ from runbook.operations.adopt.draft import Draft, Section
 from runbook.operations.adopt.inventory import ServiceInventory, inventory
 from runbook.operations.adopt.mistakes import left_behind, mistakes
 from runbook.operations.adopt.parameters import parameters
-from runbook.operations.adopt.workload import Workload
+from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.site import ROLES, Role, Site
@@ -63,7 +63,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         raise HostUnreachable(
             f"no host answered\n{reasons}", "correct the addresses, or --user, --key and --known-hosts"
         )
-    workload = Workload.ask(discovery, access)
+    workload = MarathonWorkload.ask(discovery, access)
     draft = parameters(discovery, access, unique_names([path.stem])[0], workload.apps)
     if not draft.found:
         unread = (f"\n{host.login}: {cause}" for host in discovery.surveys for cause in host.problems)
@@ -155,7 +155,7 @@ def _removed(data: Section, problem: Problem) -> bool:
             return False
 
 
-def _unanswered(discovery: Discovery, workload: Workload) -> Iterator[Finding]:
+def _unanswered(discovery: Discovery, workload: MarathonWorkload) -> Iterator[Finding]:
     for address, reason in discovery.unreachable.items():
         hint = "make it reachable, then run `adopt` again: its roles were taken from what other hosts report"
         yield Finding(address, "the host did not answer", reason, hint)

@@ -21,7 +21,7 @@ from pydantic import TypeAdapter, ValidationError
 from runbook.concurrency import run_concurrently
 from runbook.operations.adopt.listing import ListedDaemon, read_lists
 from runbook.operations.adopt.protection import protected
-from runbook.operations.adopt.reports import USUAL_PORTS, ServiceReport
+from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
 from runbook.operations.adopt.survey import (
     DaemonSurvey,
     HostSurvey,
@@ -146,7 +146,7 @@ class Discovery:
     """The host that answered at each address that was tried."""
     ports: dict[Role, dict[str, int]] = field(default_factory=dict)
     """The port of each listed daemon, by its address."""
-    reports: dict[tuple[str, Role], ServiceReport] = field(default_factory=dict)
+    reports: dict[tuple[str, Role], DaemonAnswer] = field(default_factory=dict)
     """The answer of each daemon, by the `key` of its host."""
     frameworks: list[str] | None = None
     """The names of the frameworks besides Marathon; None if no master listed them."""
@@ -397,7 +397,7 @@ def _ask_daemons(discovery: Discovery, access: Access) -> None:
         return
     site = services_site(discovery, access)
     reports = run_concurrently(
-        lambda question: ServiceReport.ask(site, *question[1:]), questions, workers=_ASKED_AT_ONCE
+        lambda question: DaemonAnswer.ask(site, *question[1:]), questions, workers=_ASKED_AT_ONCE
     )
     discovery.reports = {question[:2]: report for question, report in zip(questions, reports, strict=True)}
 

@@ -13,7 +13,7 @@ from runbook.facts.system import DaemonSupport, SupportLevel, support_for
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt.discovery import Discovery, is_address, members, unique_names
 from runbook.operations.adopt.member import MemberSurvey
-from runbook.operations.adopt.reports import ServiceReport
+from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import UNITS, DaemonSurvey, HostSurvey
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.versions import version_numbers
@@ -36,7 +36,7 @@ class ClusterHost:
     address: str
     roles: tuple[Role, ...]
     survey: HostSurvey | None
-    reports: Mapping[Role, ServiceReport] = field(default_factory=dict)
+    reports: Mapping[Role, DaemonAnswer] = field(default_factory=dict)
     omitted: Mapping[Role, str] = field(default_factory=dict)
 
     def daemon(self, role: Role) -> DaemonSurvey:
@@ -71,7 +71,7 @@ class ClusterHost:
 
     def version(self, role: Role) -> str | None:
         """Return the version of a daemon's package, or else the one that it reports; None if neither is known."""
-        return self.package_version(role) or self.reports.get(role, ServiceReport()).version or None
+        return self.package_version(role) or self.reports.get(role, DaemonAnswer()).version or None
 
     def support(self, role: Role) -> DaemonSupport | None:
         """Return what the runbook can do for a role here; None if the host does not show how its daemon runs."""

@@ -13,7 +13,7 @@ from runbook.operations.adopt.apps import has_mysql_data, mysql_id
 from runbook.operations.adopt.discovery import Discovery, is_address
 from runbook.operations.adopt.draft import ClusterHost, Draft
 from runbook.operations.adopt.survey import UNITS
-from runbook.operations.adopt.workload import Workload
+from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.operations.adopt.writing import WIDTH
 from runbook.secrets import mask
 from runbook.services.marathon.apps import App, docker_of, image_of
@@ -103,7 +103,7 @@ def _wrapped(text: str, indent: int) -> list[str]:
     return textwrap.wrap(printable, WIDTH - 2, initial_indent=blanks, subsequent_indent=f"{blanks}  ")
 
 
-def inventory(discovery: Discovery, draft: Draft, site: Site, workload: Workload) -> ServiceInventory:
+def inventory(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> ServiceInventory:
     """Return the services of a cluster. `site`: its parameters."""
     rows = [row for host in draft.found for row in _of_host(discovery, host)]
     rows += _without_role(discovery, draft)
@@ -185,7 +185,7 @@ def _without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
         yield FoundService("", role, UNKNOWN, unasked=f"it is listed as {address}, which does not identify a host")
 
 
-def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Workload) -> Iterator[FoundService]:
+def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
     if discovery.problems:
         yield FoundService("", "further hosts", UNKNOWN, unasked=_joined(discovery.problems))
     if not any("registry" in host.roles for host in draft.found):
@@ -222,13 +222,13 @@ def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Worklo
         yield FoundService("", "frameworks", "none besides Marathon")
 
 
-def _registries(workload: Workload) -> list[str]:
+def _registries(workload: MarathonWorkload) -> list[str]:
     """Return the registries in the names of the apps' images. A first part is one if it has a dot or a port."""
     names = (image_of(app).partition("/") for app in workload.apps if docker_of(app))
     return sorted({first for first, slash, _ in names if slash and ("." in first or ":" in first)})
 
 
-def _database(workload: Workload) -> App | None:
+def _database(workload: MarathonWorkload) -> App | None:
     database = mysql_id(workload.apps)
     return next((app for app in workload.apps if app["id"] == database), None)
 

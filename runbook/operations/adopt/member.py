@@ -11,7 +11,7 @@ from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.contained import ContainedProcess, contained_processes
 from runbook.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
 from runbook.facts.processes import ProcessDetails
-from runbook.operations.adopt.reports import ServiceReport
+from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.zookeeper.config import PROCESS, ZooCfg
 from runbook.services.zookeeper.member import ConfigFiles, server_processes, unit_of
@@ -49,14 +49,14 @@ class MemberSurvey:
     start_at_boot: bool = False
     process: DaemonProcess | None = None
     problem: str = ""
-    report: ServiceReport | None = None
+    report: DaemonAnswer | None = None
 
     @property
     def running(self) -> bool:
         """Whether it has a process, or answers."""
         return bool(self.pid or (self.report and not self.report.problem))
 
-    def reporting(self, report: ServiceReport) -> MemberSurvey:
+    def reporting(self, report: DaemonAnswer) -> MemberSurvey:
         """Return the member with its own answer, which stands in for a zoo.cfg that was not read."""
         if report.problem or (self.pid and self.config.values):
             return replace(self, report=report)

@@ -26,7 +26,7 @@ USUAL_PORTS: Mapping[Role, tuple[int, ...]] = {
 
 
 @dataclass(frozen=True)
-class ServiceReport:
+class DaemonAnswer:
     """The version and the flags of a daemon, with its defaults. `problem`: why it gave no answer.
 
     Marathon's leader answers for every instance, so only its version, port and URLs are kept.
@@ -37,7 +37,7 @@ class ServiceReport:
     problem: str = ""
 
     @classmethod
-    def ask(cls, site: Site, role: Role, addresses: Iterable[str], port: int) -> ServiceReport:
+    def ask(cls, site: Site, role: Role, addresses: Iterable[str], port: int) -> DaemonAnswer:
         """Ask a daemon at each address of its host until it answers. `site` has its protection."""
         problems = []
         for address in dict.fromkeys(addresses):
@@ -48,7 +48,7 @@ class ServiceReport:
         return cls(problem=problems[0])
 
 
-def _ask(site: Site, role: Role, address: str, port: int) -> ServiceReport:
+def _ask(site: Site, role: Role, address: str, port: int) -> DaemonAnswer:
     if role == "zookeeper":
         return _of_member(address, port)
     if role == "marathon":
@@ -59,24 +59,24 @@ def _ask(site: Site, role: Role, address: str, port: int) -> ServiceReport:
             "zk": (info.get("zookeeper_config") or {}).get("zk"),
         }
         flags = {name: str(url) for name, url in urls.items() if url}
-        return ServiceReport(str(info["version"]), flags | {"http_port": str(port)})
+        return DaemonAnswer(str(info["version"]), flags | {"http_port": str(port)})
     protection = Protection.of_mesos(site)
     url = protection.url(f"{address}:{port}")
     if role == "mesos_master":
         with MesosMaster(url, protection=protection) as master:
-            return ServiceReport(master.view().version, master.flags())
+            return DaemonAnswer(master.view().version, master.flags())
     with MesosSlave(url, protection=protection) as slave:
         state = slave.state()
-    return ServiceReport(state.get("version", ""), state["flags"])
+    return DaemonAnswer(state.get("version", ""), state["flags"])
 
 
-def _of_member(address: str, port: int) -> ServiceReport:
+def _of_member(address: str, port: int) -> DaemonAnswer:
     version = parse_srvr(four_letter_word(address, port, "srvr")).version
     lines = []
     with suppress(ServiceError):  # from 3.5 on, only `srvr` is allowed by default
         lines = four_letter_word(address, port, "conf").splitlines()
     settings = dict(line.split("=", 1) for line in lines if "=" in line)
-    return ServiceReport(version, settings | {"clientPort": str(port)})
+    return DaemonAnswer(version, settings | {"clientPort": str(port)})
 
 
 def marathon_at(site: Site, addresses: Iterable[str]) -> Marathon:

@@ -25,7 +25,7 @@ from runbook.facts.system import HostPlatform, Platform, Uname
 from runbook.facts.units import Unit
 from runbook.operations.adopt.containers import ContainerSurvey
 from runbook.operations.adopt.member import MemberSurvey
-from runbook.operations.adopt.reports import USUAL_PORTS, ServiceReport
+from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.flags import ConfiguredFlag, Flags
@@ -70,7 +70,7 @@ class DaemonSurvey:
     drop_ins: tuple[str, ...] = ()
     process: DaemonProcess | None = None
     problem: str = ""
-    report: ServiceReport | None = None
+    report: DaemonAnswer | None = None
     declarable: Mapping[str, Any] = field(default_factory=dict, repr=False)
 
     @classmethod
@@ -96,7 +96,7 @@ class DaemonSurvey:
         except StepFailed as error:
             return replace(daemon, problem=error.message)
 
-    def reporting(self, report: ServiceReport) -> DaemonSurvey:
+    def reporting(self, report: DaemonAnswer) -> DaemonSurvey:
         """Return the daemon with its own answer. One that answers runs, also if its process was not found."""
         return replace(self, report=report, running=self.running or not report.problem)
 
@@ -242,7 +242,7 @@ class HostSurvey:
             for port in ports:
                 if self.runs(role) or (self.ports is not None and port not in self.ports):
                     continue
-                report = ServiceReport.ask(site, role, [self.login], port)
+                report = DaemonAnswer.ask(site, role, [self.login], port)
                 if report.problem:
                     continue
                 if role == "zookeeper":

@@ -13,7 +13,7 @@ from runbook.services.marathon.apps import App
 
 
 @dataclass(frozen=True)
-class Workload:
+class MarathonWorkload:
     """The apps and pods as Marathon returned them. With a `problem` they are unknown, and not empty."""
 
     apps: Sequence[App] = ()
@@ -21,7 +21,7 @@ class Workload:
     problem: str = ""
 
     @classmethod
-    def ask(cls, discovery: Discovery, access: Access) -> Workload:
+    def ask(cls, discovery: Discovery, access: Access) -> MarathonWorkload:
         """Ask Marathon. Without an instance, there are no apps only if the cluster's lists prove that."""
         instances = discovery.daemons("marathon").values()
         if not instances:

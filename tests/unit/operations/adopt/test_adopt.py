@@ -31,7 +31,7 @@ from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.mistakes import mistakes
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import HostSurvey, zookeeper_url
-from runbook.operations.adopt.workload import Workload
+from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.secrets import references
@@ -377,7 +377,7 @@ def test_the_home_of_zookeeper_may_be_above_its_configuration() -> None:
 
 
 def test_containers_that_cannot_be_read_are_named() -> None:
-    (finding,) = _unanswered(discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), Workload())
+    (finding,) = _unanswered(discovery(Site.parse(DEFAULTS + IMAGES, PATH), node1=silenced), MarathonWorkload())
     assert (finding.subject, finding.cause) == ("198.51.100.11", "the containers could not be read")
     assert HUNG.cause in finding.evidence
 

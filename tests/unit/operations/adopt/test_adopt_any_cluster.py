@@ -31,7 +31,7 @@ from runbook.facts.system import HelpText, HostPlatform, Platform, SupportLevel,
 from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.operations.adopt import Access, Adoption, FoundService, adopt, adoption, listing, reports
-from runbook.operations.adopt.reports import ServiceReport
+from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.services.marathon import checks as marathon_checks
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
 from runbook.services.zookeeper.config import PROCESS, server_lines
@@ -112,11 +112,11 @@ class Cluster:
         if role in self.silent:
             raise EndpointUnreachable(f"{role} refused the connection", "open the firewall")
 
-    def ask(self, site: Site, role: str, address: str, port: int) -> ServiceReport:
+    def ask(self, site: Site, role: str, address: str, port: int) -> DaemonAnswer:
         self.require(role)
         if address not in IPS or str(port) not in FLAGS[role].values():
             raise EndpointUnreachable(f"nothing listens at {address}:{port}", "correct the port")
-        return ServiceReport(VERSIONS[role], FLAGS[role])
+        return DaemonAnswer(VERSIONS[role], FLAGS[role])
 
     @contextmanager
     def session(self, site: Site) -> Iterator[Any]:

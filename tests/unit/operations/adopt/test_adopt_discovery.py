@@ -16,7 +16,7 @@ from runbook.operations.adopt.draft import Draft
 from runbook.operations.adopt.listing import ClusterLists, ListedDaemon
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.parameters import parameters
-from runbook.operations.adopt.reports import ServiceReport
+from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
 from runbook.remote.hosts import Hosts
 from runbook.services.common.machines import MachineReport
@@ -84,7 +84,7 @@ def network(monkeypatch: pytest.MonkeyPatch) -> Network:
     monkeypatch.setattr(discovery, "survey", network.survey)
     monkeypatch.setattr(discovery, "machines", network.machines)
     monkeypatch.setattr(discovery, "read_lists", network.lists)
-    monkeypatch.setattr(ServiceReport, "ask", lambda *_: ServiceReport(problem="no route"))
+    monkeypatch.setattr(DaemonAnswer, "ask", lambda *_: DaemonAnswer(problem="no route"))
     return network
 
 
