@@ -74,7 +74,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
         draft.notes["apps",] = f"UNKNOWN, and so is MySQL: {workload.problem}. Empty, so that no rollout adds any."
     _, site = accepted(draft, path)
     services = inventory(discovery, draft, site, workload)
-    draft.notes[()] = services.text
+    draft.notes[()] = f"{services.text}\n\n{draft.notes[()]}".rstrip()
     text, site = accepted(draft, path)
     findings = [*_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
     findings += [*_compared(draft, site), *_missing(site)]

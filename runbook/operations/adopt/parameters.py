@@ -119,7 +119,7 @@ def _marathon(draft: Draft) -> Section:
     keeps_user = version_numbers(version or "") >= (1, 5) and any(
         daemon.flag("mesos_user") != "root" for daemon in daemons.values()
     )
-    draft.data["artifacts"] = _artifacts(draft, draft.having("marathon"), version)
+    draft.notes[()] = _rpm_note(draft.having("marathon"), version)
     return {
         "version": version,
         "http_port": number(draft.common("marathon.http_port", ports)),
@@ -130,14 +130,16 @@ def _marathon(draft: Draft) -> Section:
     }
 
 
-def _artifacts(draft: Draft, hosts: Mapping[str, HostSurvey], version: str | None) -> Section:
-    """Return the entry for Marathon's RPM file if a host has a copy. An installed Marathon needs none."""
+def _rpm_note(hosts: Mapping[str, HostSurvey], version: str | None) -> str:
+    """Return a comment about a copy of Marathon's RPM file on a host. As an entry, each rollout would demand it."""
     for host, survey in hosts.items():
         for sha256, package, other, path in survey.rpms:
             if (package, other) == ("marathon", version):
-                draft.notes["artifacts", "marathon", "file"] = f"to install it elsewhere, copy it from {host}:{path}"
-                return {"marathon": {"file": f"packages/{posixpath.basename(path)}", "sha256": sha256}}
-    return {}
+                return (
+                    f"To install Marathon on a further host, copy {host}:{path} here, and add:\n"
+                    f"artifacts:\n  marathon:\n    file: packages/{posixpath.basename(path)}\n    sha256: '{sha256}'"
+                )
+    return ""
 
 
 def _docker(draft: Draft) -> Section:

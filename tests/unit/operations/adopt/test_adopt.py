@@ -46,7 +46,6 @@ images:
   registry: {{tag: "registry:2.3.0", file: images/registry.tar, sha256: "{"0" * 64}"}}
   registry_web: {{tag: "hyper/docker-registry-web:v0.0.4", file: images/registry_web.tar, sha256: "{"0" * 64}"}}
 docker: {{version: 1.11.1-1.el7.centos}}
-artifacts: {{marathon: {{file: packages/marathon.rpm, sha256: "{"a" * 64}"}}}}
 """
 MEMBER = "zookeeper, mesos_master, mesos_slave, marathon, docker"
 DEFAULTS = f"""
@@ -100,8 +99,9 @@ def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
     assert adopted_site.to_json() == site.to_json()
     assert draft.findings == []
     if text is DEFAULTS:
-        assert sorted(draft.data) == ["apps", "artifacts", "docker", "hosts", "images", "mysql", "name"]
+        assert sorted(draft.data) == ["apps", "docker", "hosts", "images", "mysql", "name"]
         assert "work_dir" not in written
+        assert f"#     file: packages/marathon.rpm\n#     sha256: '{'a' * 64}'\n" in written
 
 
 @pytest.mark.parametrize("running", [[], [{"id": "/shop", "cmd": "./shop", "instances": 1, "cpus": 1, "mem": 64}]])
