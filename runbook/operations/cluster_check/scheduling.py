@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from operator import itemgetter
 from typing import Any
 
 from runbook.errors import RunbookError, ServiceError
@@ -13,8 +14,10 @@ from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.stranded import stranded_tasks
 from runbook.operations.cluster_check.thresholds import Thresholds, share_of
 from runbook.services.common.versions import version_numbers, without_distribution
+from runbook.services.marathon.apps import App
 from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.services.mesos.client import State
@@ -28,6 +31,8 @@ from runbook.wording import duration, first, plural
 
 FAILED = frozenset({"TASK_FAILED", "TASK_LOST", "TASK_ERROR", "TASK_GONE", "TASK_DROPPED", "TASK_UNREACHABLE"})
 UNITS = {"cpus": "CPUs", "mem": "MB of memory", "disk": "MB of disk"}
+PLACEMENTS = 20_000
+"""Limits the slaves whose loss is played through. Each costs about one comparison for every task of the cluster."""
 
 
 @dataclass(frozen=True)
@@ -40,6 +45,7 @@ class SchedulerNumbers:
     deployments: Sequence[Mapping[str, Any]] | RunbookError = ()
     tasks: Sequence[Task] = ()
     names: Mapping[str, str] = field(default_factory=dict)
+    apps: Sequence[App] = ()
 
     @classmethod
     def ask(cls, site: Site) -> SchedulerNumbers:
@@ -54,7 +60,9 @@ class SchedulerNumbers:
         with Marathon.of(site) as marathon:
             try:
                 names = host_names(site, slaves.cluster or {})
-                return cls(views, slaves, marathon.views(), marathon.deployments(), marathon.tasks(), names)
+                return cls(
+                    views, slaves, marathon.views(), marathon.deployments(), marathon.tasks(), names, marathon.apps()
+                )
             except ServiceError as error:
                 return cls(views, slaves, marathon.views(), error)
 
@@ -68,6 +76,8 @@ def judge(numbers: SchedulerNumbers, limits: Thresholds, time: float) -> Iterato
         yield from _slaves(numbers.slaves, limits, time)
         if numbers.slaves.cluster is not None:
             yield from stranded_tasks(numbers.slaves.cluster, numbers.tasks, numbers.names, time)
+            if limits.capacity_percent <= 100:  # a higher limit accepts that tasks wait
+                yield from _crowded_out(numbers.slaves.cluster, numbers)
     for instance in numbers.marathons:
         if instance.problem is not None:
             yield Finding(
@@ -118,6 +128,24 @@ def capacity(state: ClusterState | State, limits: Thresholds) -> Iterator[Findin
             what = unit if role == "*" else f"{unit} for role {role}"
             yield from _fits(what, used[role], rest, lost.hostname, limits)
     yield from _ports(account.slaves, limits)
+
+
+def _crowded_out(cluster: ClusterState, numbers: SchedulerNumbers) -> Iterator[Finding]:
+    """Yield the slaves whose tasks would find no room elsewhere. Those with the largest tasks are examined first."""
+    tasks = defaultdict(list)
+    for task in numbers.tasks:
+        tasks[task["appId"]].append(task)
+    apps = [MarathonApp.of(app | {"tasks": tasks[app["id"]]}) for app in sorted(numbers.apps, key=itemgetter("id"))]
+    by_size = sorted(apps, key=lambda app: app.resources.mem)
+    largest = {task.slave_id: app.resources.mem for app in by_size for task in app.instance_tasks}
+    account = ClusterCapacity(slave for slave in cluster.slaves if slave.active)
+    slaves = sorted(account.slaves, key=lambda slave: largest.get(slave.id, 0.0), reverse=True)
+    for slave in slaves[: 1 + PLACEMENTS // (1 + len(numbers.tasks))]:
+        if waiting := list(account.crowded_out(slave, apps)):
+            host = numbers.names.get(slave.hostname, slave.hostname)
+            evidence = f"no other slave has room for a task of {first(waiting, 3)}"
+            hint = "add a slave or resources, or make the tasks smaller"
+            yield Finding(host, "tasks would wait if this slave is lost", evidence, hint, Severity.WARNING)
 
 
 def _ports(slaves: Collection[SlaveRecord], limits: Thresholds) -> Iterator[Finding | Gauge]:

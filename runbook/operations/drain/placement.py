@@ -104,10 +104,9 @@ class DrainForecast:
         self.apps = {app.id: app for app in map(MarathonApp.of, apps)}
         """The apps of Marathon, by id."""
         known = (task for task in map(MarathonTask.of, tasks) if task.is_instance and task.app in self.apps)
-        self._tasks = {task.id: task for task in sorted(known, key=lambda task: task.id)}
+        self._tasks = {task.id: task for task in sorted(known, key=lambda task: task.id) if task.slave_id}
         foreign = (task for task in cluster.live_tasks if task.id not in self._tasks)
         self._foreign = sorted(foreign, key=lambda task: task.id)
-        self._frameworks = {framework.id: framework.name for framework in cluster.frameworks}
         self._silent = {slave.id for slave in cluster.slaves if not slave.is_connected}
         self._drained: set[str] = set()
 
@@ -148,10 +147,11 @@ class DrainForecast:
         for name in sorted({task.app for task in self._tasks.values() if task.slave_id == self._ids[host]}):
             app = self.apps[name]
             moves += self._drain_app(host, app, (instances or {}).get(name, app.instances))
-        reason = "it belongs to no app of Marathon: its framework decides whether to start it again"
+        reason = "no app of Marathon lists it on this slave: its framework decides whether to start it again"
         for task in (task for task in self._foreign if task.slave_id == self._ids[host]):
-            framework = self._frameworks.get(task.framework_id, "")
-            moves.append(TaskMove(host, framework, task.id, Effect.STOPS, "", reason, task.data, bool(task.data)))
+            moves.append(
+                TaskMove(host, task.framework or "", task.id, Effect.STOPS, "", reason, task.data, bool(task.data))
+            )
         return moves
 
     def _drain_app(self, host: str, app: MarathonApp, instances: int) -> list[TaskMove]:

@@ -148,11 +148,24 @@ class ClusterCapacity:
                 held = replace((task.definition or app).resources, ports=PortRanges.of(task.ports))
                 self._slaves[slave.id] = replace(slave, used_resources=slave.used_resources - held)
 
+    def crowded_out(self, lost: SlaveRecord, apps: Iterable[MarathonApp]) -> Iterator[str]:
+        """Yield the ids of the apps with a task on a slave that, after its loss, only a lack of room keeps waiting."""
+        rest = ClusterCapacity((slave for slave in self.slaves if slave is not lost), self._role, self._version)
+        for app in (app for app in apps if not app.is_resident):
+            tasks = [task for task in app.instance_tasks if task.slave_id != lost.id]
+            for _ in range(len(app.instance_tasks) - len(tasks)):
+                placement = rest.place(app, tasks)
+                if placement.best is None:
+                    if any({lack.kind for lack in fit.lacks} == {Shortage.AMOUNT} for fit in placement.slaves):
+                        yield app.id
+                    break
+                tasks.append(rest.take(app, placement.best))
+
     def after_worst_loss(self, resource: str, role: str, used: Mapping[str, float]) -> tuple[float, SlaveRecord]:
         """Return the least amount of a resource that a role can use after the loss of one slave, and that slave.
 
         `used`: the amount that each role uses. A role has its reservations, and the unreserved resources that no other
-        role needs. Sums are compared: a large task may still find no single slave with enough room.
+        role needs. These are sums: `crowded_out` tells whether each task finds a slave.
         """
         shares = [{name: part.amount(resource) for name, part in slave.by_role.items()} for slave in self.slaves]
         total: Counter[str] = Counter()

@@ -58,9 +58,10 @@ class MarathonTask:
     @classmethod
     def of(cls, task: Mapping[str, Any]) -> MarathonTask:
         """Return a task of Marathon's API as this type."""
-        is_live = task.get("state", "TASK_RUNNING") in LIVE
+        is_live = (task.get("state") or "TASK_RUNNING") in LIVE
         results = list(filter(None, task.get("healthCheckResults") or ()))
-        failures = tuple(result.get("lastFailureCause") or "no answer yet" for result in results if not result["alive"])
+        failed = (result for result in results if not result.get("alive"))
+        failures = tuple(result.get("lastFailureCause") or "no answer yet" for result in failed)
         if not is_live:
             state = task["state"].removeprefix("TASK_").lower()
         elif not task.get("startedAt"):
@@ -126,7 +127,6 @@ class MarathonApp:
     constraints: tuple[Constraint, ...]
     health_checks: tuple[HealthCheck, ...]
     image: str
-    dependencies: tuple[str, ...]
     upgrade: UpgradeStrategy
     version: str
     changed_at: str | None
@@ -157,7 +157,6 @@ class MarathonApp:
             constraints=tuple(Constraint(*map(str, words[:3])) for words in given.get("constraints", ())),
             health_checks=normal_form.health_checks(raw),
             image=normal_form.image_of(raw),
-            dependencies=tuple(normal_form.dependencies_of(raw)),
             upgrade=normal_form.upgrade_strategy(raw),
             version=given.get("version", ""),
             changed_at=given.get("versionInfo", {}).get("lastConfigChangeAt"),

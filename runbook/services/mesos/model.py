@@ -11,6 +11,7 @@ Source: recorded from Mesos 0.28.0 and 1.11.0; 'HTTP Endpoints' of Mesos' docume
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 from typing import Any
@@ -195,7 +196,6 @@ class FrameworkRecord(msgspec.Struct, frozen=True):
     pid: str = ""
     role: str = "*"
     checkpoint: bool | None = None
-    failover_timeout: float | None = None
     registered_time: float | None = None
     used_resources: MesosAmounts = MesosAmounts()
     webui_url: str | None = None
@@ -234,7 +234,7 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         """Return a parsed answer of `/master/state`, or a part of one, as this type. Raises msgspec.ValidationError."""
         if isinstance(state, ClusterState):
             return state
-        return _decoder.decode(msgspec.json.encode({"pid": "", "slaves": [], "frameworks": []} | _without_nulls(state)))
+        return _decoder.decode(msgspec.json.encode({"pid": "", "slaves": [], "frameworks": []} | _plain(state)))
 
     @cached_property
     def tasks(self) -> Sequence[TaskRecord]:
@@ -277,9 +277,9 @@ def decode_state(answer: Answer) -> ClusterState:
     try:
         try:
             return _decoder.decode(answer.body)
-        except msgspec.ValidationError:  # null fields are rare, and only they need the slow way
-            return _decoder.decode(msgspec.json.encode(_without_nulls(msgspec.json.decode(answer.body))))
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        except (msgspec.DecodeError, UnicodeError):  # the slow way is rarely needed
+            return _decoder.decode(msgspec.json.encode(_plain(answer.json())))
+    except msgspec.MsgspecError as error:
         raise UnexpectedAnswer(
             f"{answer.url} does not answer as Mesos does: {error}",
             "check that the address and port belong to Mesos",
@@ -287,12 +287,15 @@ def decode_state(answer: Answer) -> ClusterState:
         ) from error
 
 
-def _without_nulls(content: Any) -> Any:
+def _plain(content: Any) -> Any:
+    """Return JSON without what the decoder refuses: nulls, infinite numbers, and halves of surrogate pairs."""
     if isinstance(content, Mapping):
-        return {key: _without_nulls(value) for key, value in content.items() if value is not None}
+        return {_plain(key): plain for key, value in content.items() if (plain := _plain(value)) is not None}
     if isinstance(content, list | tuple):
-        return [_without_nulls(item) for item in content if item is not None]
-    return content
+        return [_plain(item) for item in content if item is not None]
+    if isinstance(content, str):
+        return content.encode(errors="replace").decode()
+    return None if isinstance(content, float) and not math.isfinite(content) else content
 
 
 def _parsed(field: msgspec.Raw) -> Mapping[str, Any]:

@@ -306,6 +306,29 @@ def scheduler(site: Site, state: Mapping[str, Any], **more: Any) -> SchedulerNum
     return SchedulerNumbers({}, Registrations.of(addresses, state), **more)
 
 
+@pytest.mark.parametrize(
+    ("app", "is_reported"),
+    [
+        ({"mem": 700}, True),
+        ({"mem": 600}, False),
+        ({"mem": 700, "constraints": [["hostname", "CLUSTER", "node1"]]}, False),  # more room would not help
+    ],
+)
+def test_a_task_that_fits_the_sums_but_no_single_slave_is_reported(app: dict[str, Any], is_reported: bool) -> None:
+    site = mesos_site()
+    slaves = [
+        {"id": host.name, "hostname": host.name, "pid": f"slave(1)@{host.address}:5051"}
+        | {"resources": {"cpus": 2, "mem": 1000}, "used_resources": {"mem": used}}
+        for host, used in zip(site.hosts, (app["mem"], 400, 400), strict=True)
+    ]
+    state = {"slaves": slaves, "frameworks": [{"id": "F", "used_resources": {"mem": app["mem"] + 800}}]}
+    apps = [app | {"id": "/big", "ports": []}]
+    tasks = [{"id": "t", "appId": "/big", "host": "node1", "slaveId": "node1", "version": "2026-11-30T20:00:00.000Z"}]
+    numbers = scheduler(site, state, apps=apps, tasks=tasks)
+    found = [(item.subject, item.evidence) for item in causes(scheduling.judge(numbers, LIMITS, NOW)).values()]
+    assert found == ([("node1", "no other slave has room for a task of /big")] if is_reported else [])
+
+
 def test_missing_slaves_and_stuck_deployments_are_reported(state: dict[str, Any]) -> None:
     state["slaves"][0]["active"] = False
     deployment = {"id": "d1", "version": "2026-11-30T20:00:00.000Z", "affectedApps": ["/a", "/b"]}

@@ -115,3 +115,18 @@ def test_a_deployment_and_a_drain_agree_on_drawn_clusters() -> None:
         assert Room(partial(capacity, *slaves[1:])).take(app).startswith(expected), seed
         verdicts.add((moved > 0, moved == app["instances"]))
     assert verdicts == {(False, False), (True, False), (True, True)}
+
+
+def test_a_task_with_a_null_state_or_an_empty_result_may_run() -> None:
+    (listed,) = MarathonApp.of({"tasks": [task(0) | {"state": None, "healthCheckResults": [{"taskId": "t"}]}]}).tasks
+    assert (listed.is_instance, listed.may_run, listed.state) == (True, True, "unhealthy")
+
+
+def test_a_drain_names_a_task_that_marathon_lists_without_its_slave() -> None:
+    listed = task(0) | {"slaveId": None}
+    container = {"volumes": [{"host_path": "/opt/db", "container_path": "/db", "mode": "RW"}]}
+    in_mesos = {"id": listed["id"], "slave_id": "S-node1", "state": "TASK_RUNNING", "container": container}
+    state = {"slaves": [slave(1), slave(2)], "frameworks": [{"id": "F", "name": "marathon", "tasks": [in_mesos]}]}
+    forecast = DrainForecast(Registrations.of({"node1": "192.0.2.1:5051"}, state), [{"id": "/hello"}], [listed])
+    moves = forecast.drain("node1")
+    assert [(move.task, move.effect, move.data) for move in moves] == [(listed["id"], Effect.STOPS, ("/opt/db",))]

@@ -90,3 +90,21 @@ def test_a_task_has_the_name_and_the_checkpointing_of_its_framework() -> None:
     assert {(task.framework, task.checkpointed) for task in decoded(state).tasks} == {("marathon", True)}
     state["frameworks"][0]["checkpoint"] = False
     assert {task.checkpointed for task in decoded(state).tasks} == {False}
+
+
+@pytest.mark.parametrize(
+    "field",
+    [
+        '"failover_timeout": 1.79769313486232e+308, "pid": null',
+        '"registered_time": 1.79769313486232e+308',
+        '"used_resources": {"cpus": NaN}',
+        r'"name": "cut in an emoji \ud83d"',
+        r'"labels": [{"\ud83d": "\ud83d"}]',
+    ],
+)
+def test_an_odd_value_of_one_framework_does_not_hide_the_cluster(field: str) -> None:
+    framework = '{"id": "F", "tasks": [{"id": "t", "slave_id": "S0", "state": "TASK_RUNNING"}], ' + field + "}"
+    body = '{"pid": "m", "slaves": [], "frameworks": [' + framework + "]}"
+    answer = Answer("http://master/state", 200, {}, body.encode())
+    for cluster in (decode_state(answer), ClusterState.of(answer.json())):
+        assert [task.id for task in cluster.live_tasks] == ["t"]
