@@ -190,9 +190,9 @@ def workstation(
 
 
 @pytest.fixture(scope="module")
-def backup(workstation: Workstation) -> str:
-    """The output of a backup into `store`."""
-    return workstation.operate("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
+def backup(workstation: Workstation) -> Path:
+    """The record of a backup into `store`."""
+    return workstation.record("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
 
 
 @pytest.fixture(scope="module")
@@ -258,6 +258,7 @@ def test_the_backup_is_proved(workstation: Workstation) -> None:
 @pytest.mark.usefixtures("backup")
 def test_the_daily_check_finds_nothing_about_versions_or_software(workstation: Workstation) -> None:
     output = workstation.operate("daily", "operate", "cluster_check", "shop.yml", "-p", "backups=store")
+    assert "software: the last backup is recent" in output
     assert "problem:" not in output
     assert re.findall(r"(?m)^ *(?:warning|unknown): .*(?:version|rebuilt|not whole).*", output) == []
 
@@ -342,8 +343,9 @@ WITH_SYSTEMD = "--hosts", "node1,node2"
 
 
 @on_debian
-def test_the_backup_names_the_packages_that_it_cannot_save(workstation: Workstation, backup: str) -> None:
-    assert "package mesos 0.28.0-2.0.16.ubuntu1404: only RPM packages are saved" in backup
+def test_the_backup_names_the_packages_that_it_cannot_save(workstation: Workstation, backup: Path) -> None:
+    notes = [note["text"] for note in Journal.of(backup).having("note")]
+    assert "not covered: node3: package mesos 0.28.0-2.0.16.ubuntu1404: only RPM packages are saved" in notes
     workstation.run("backup", "extract", "store", "--part", "configuration", "--to", "jobs")
     with tarfile.open(workstation.directory / "jobs/node3.tar") as archive:
         assert {"etc/init/marathon.conf", "etc/init.d/zookeeper"} <= set(map(os.path.normpath, archive.getnames()))
