@@ -21,7 +21,7 @@ from runbook.services.marathon import apps, deployments, tables
 from runbook.services.marathon.apps import App, AppDifference, app_id
 from runbook.services.marathon.client import TIMEOUTS, AppChange, InstanceView, Marathon
 from runbook.services.marathon.deployments import Progress
-from runbook.services.marathon.tables import seconds
+from runbook.services.marathon.model import MarathonTask, seconds
 from runbook.site import Site
 
 
@@ -202,18 +202,17 @@ def apps_table(apps: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
 
 
 def tasks_table(tasks: Iterable[Mapping[str, Any]]) -> pd.DataFrame:
-    def row(task: Mapping[str, Any]) -> dict[str, Any]:
-        failed = (result for result in task.get("healthCheckResults") or () if result and not result.get("alive"))
-        return {
-            "staged": seconds(task.get("stagedAt")),
-            "version": seconds(task.get("version")),
-            "slave_id": task.get("slaveId"),
-            "problem": "; ".join(result.get("lastFailureCause") or "no answer yet" for result in failed) or None,
-        }
-
     tasks = list(tasks)
-    columns = "staged version slave_id problem"
-    return widened(tables.tasks_table(tasks), map(row, tasks), columns, staged=TIME, version=TIME)
+    rows = (
+        {
+            "staged": seconds(task.staged_at),
+            "version": seconds(task.version),
+            "slave_id": task.slave_id,
+            "problem": "; ".join(task.health_failures) or None,
+        }
+        for task in map(MarathonTask.of, tasks)
+    )
+    return widened(tables.tasks_table(tasks), rows, "staged version slave_id problem", staged=TIME, version=TIME)
 
 
 def deployments_table(deployments: Iterable[Mapping[str, Any]]) -> pd.DataFrame:

@@ -36,8 +36,7 @@ from runbook import secrets
 from runbook.errors import AppInvalid
 from runbook.secrets import MASK, Secret, SecretReference
 from runbook.services.common.versions import version_numbers
-from runbook.services.marathon.model import DEFINITION as DEFINITION
-from runbook.services.marathon.model import MarathonApp, MarathonTask
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id as app_id
 from runbook.services.marathon.normal_form import dependencies_of as dependencies_of
 from runbook.services.marathon.normal_form import docker_of as docker_of
@@ -109,17 +108,6 @@ def tied_to(app: App) -> str:
 def hosts_of(app: App) -> list[str]:
     """Return the slaves on which the tasks of an app run; without a task, the slave that it is tied to, if any."""
     return MarathonApp.of(app).hosts
-
-
-def is_instance(task: Mapping[str, Any]) -> bool:
-    """Return whether a task counts as an instance of its app, started or not."""
-    return MarathonTask.of(task).is_instance
-
-
-def outdated_tasks(app: App) -> list[App]:
-    """Return the instances that were started with an earlier definition."""
-    outdated = {task.id for task in MarathonApp.of(app).outdated}
-    return [task for task in app.get("tasks") or () if task["id"] in outdated]
 
 
 # differences
@@ -209,9 +197,10 @@ def differences(desired: App, current: App) -> list[AppDifference]:
         for difference in _compare(name, old.get(name, _OMITTED.get(name)), new.get(name, _OMITTED.get(name)))
     ]
     keeps_tasks = all(difference.field == "instances" for difference in found)
-    has_instances = current.get("instances") and new.get("instances") != 0
-    if keeps_tasks and has_instances and not current.get("deployments") and (outdated := outdated_tasks(current)):
-        found.append(AppDifference(TASKS, f"{len(outdated)} outdated", "up to date"))
+    listed = MarathonApp.of(current)
+    has_instances = listed.instances and new.get("instances") != 0
+    if keeps_tasks and has_instances and not listed.deployments and listed.outdated:
+        found.append(AppDifference(TASKS, f"{len(listed.outdated)} outdated", "up to date"))
     return found
 
 

@@ -38,7 +38,7 @@ from runbook.services.marathon.deployments import AbsentApp, DeployedApp, Scaled
 from runbook.services.marathon.diagnose import KNOWN, REGISTRATION
 from runbook.services.marathon.own_apps import NAMED, undeclared
 from runbook.services.marathon.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed
-from runbook.services.marathon.tables import apps_table, tasks_of, tasks_table
+from runbook.services.marathon.tables import apps_table, placed_tasks, tasks_table
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags
@@ -477,7 +477,7 @@ class MarathonChapter(ChapterWithApps):
     def _tasks(self, name: str) -> tuple[pd.DataFrame, str]:
         """Return the tasks of an app, and the reason if they are unknown."""
         try:
-            return tasks_of(self.site, name), ""
+            return tasks_table(placed_tasks(self.site, name)), ""
         except ServiceError as error:
             return tasks_table([]), record_unavailable(self.mode, error)
 

@@ -47,7 +47,6 @@ from runbook.services.common.deployments import instance_url as instance_url
 from runbook.services.common.http.client import Answer, Endpoint, HttpClient, Timeouts, join_failures
 from runbook.services.marathon import groups
 from runbook.services.marathon.apps import (
-    DEFINITION,
     TASKS,
     App,
     AppDifference,
@@ -58,12 +57,12 @@ from runbook.services.marathon.apps import (
     differences,
     dropped_fields,
     minor_version,
-    outdated_tasks,
     update_of,
     without_fields,
 )
 from runbook.services.marathon.command_health import health_in_mesos, lacks_results, with_results
 from runbook.services.marathon.exchange import AWAIT_ELECTION, ask, not_marathon
+from runbook.services.marathon.model import DEFINITION, MarathonApp
 from runbook.site import HostParameters, Site
 
 Json = dict[str, Any]
@@ -209,10 +208,10 @@ class Marathon(HttpClient):
 
         Such a task may use other volumes than those in the app's current definition.
         """
-        versions = {task["version"] for task in outdated_tasks(app)}
+        versions = {task.version for task in MarathonApp.of(app).outdated}
         if not versions:
             return app
-        definitions: dict[str, App | None] = dict.fromkeys(versions)
+        definitions: dict[str | None, App | None] = dict.fromkeys(versions)
         for version in versions:
             with suppress(NotFound):  # Marathon keeps only the last versions
                 definitions[version] = self._object(self._send("GET", f"{_path(app['id'])}/versions/{version}"), "id")

@@ -22,10 +22,7 @@ from runbook.services.common.known_failures import FailureKey, KnownFailure, fin
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.capacity import AppPlacement, Shortage
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.fit import FIT as FIT
 from runbook.services.marathon.fit import Slaves, as_capacity
-from runbook.services.marathon.fit import fit_table as fit_table
-from runbook.services.marathon.fit import host_ports as host_ports
 from runbook.services.marathon.fit import slaves_of as slaves_of
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.rollback import rollback_hint

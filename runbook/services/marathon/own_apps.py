@@ -20,8 +20,7 @@ from runbook.rollout.resuming.scope import Scope
 from runbook.services.marathon.app_data import AppTransition
 from runbook.services.marathon.apps import App, AppDifference, app_id, app_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import app_state, is_rolled_out, task_counts, with_known_health
-from runbook.services.marathon.completeness import is_complete as is_complete
+from runbook.services.marathon.completeness import app_state, is_complete, is_rolled_out, task_counts, with_known_health
 from runbook.services.marathon.deployments import DeployedApp, only_scales
 from runbook.services.marathon.fit import slaves_of
 from runbook.services.marathon.listing import AppListing
@@ -66,7 +65,7 @@ class OwnApp(DeployedApp):
         transition = replace(transition, restarts=not only_scales(differences))
         parts = [change.summary, transition.cost]
         if self.room is not None and transition.desired is not None and transition.starts:
-            parts.append(self.room.take(transition.desired, current, restarts=transition.restarts))
+            parts.append(str(self.room.take(transition.desired, current, restarts=transition.restarts)))
         return replace(change, summary="; ".join(parts))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:

@@ -39,11 +39,7 @@ class Room:
     def __init__(self, slaves: Callable[[], Slaves]) -> None:
         self._ask = slaves
 
-    def take(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> str:
-        """Return the result of `deploy` in words."""
-        return str(self.deploy(desired, current, restarts=restarts))
-
-    def deploy(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> DeploymentFit:
+    def take(self, desired: AnyApp, current: AnyApp | None = None, *, restarts: bool = True) -> DeploymentFit:
         """Place the tasks that a deployment starts.
 
         `current` is the app with its tasks, if it exists. `restarts`: they are replaced.

@@ -94,11 +94,6 @@ def placed_tasks(site: Site, name: str) -> list[Task]:
             return []
 
 
-def tasks_of(site: Site, name: str) -> pd.DataFrame:
-    """Return `placed_tasks` as a table."""
-    return tasks_table(placed_tasks(site, name))
-
-
 def with_host_names(tasks: Iterable[Task], site: Site) -> list[Task]:
     """Replace the addresses of hosts in tasks with the names that the parameters give them."""
     names = host_names(site)

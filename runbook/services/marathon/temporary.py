@@ -132,7 +132,7 @@ class TemporaryApp:
             if not self._requested:  # tasks that a killed run has left would prove nothing
                 _remove(marathon, current)
                 current = None
-            fit = Room(lambda: slaves_of(self.site)).deploy(desired, current, restarts=False)
+            fit = Room(lambda: slaves_of(self.site)).take(desired, current, restarts=False)
             if fit.lacks:
                 return CheckOutcome.not_evaluated(f"the temporary app {self.name} {fit}")
             self._requested = True  # before the request: its answer may get lost

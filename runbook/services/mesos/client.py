@@ -110,34 +110,26 @@ class MesosMaster(_Daemon):
 
         Raises `NoLeader` if the answer is not from a leader: a standby of 0.28 reports an empty cluster.
         """
-        answer = self.state_answer()
-        cluster = decode_state(answer)
-        self.check_leads(answer, cluster.pid, cluster.leader, cluster.elected_time)
-        return cluster
+        return self._ask_leader()[1]
 
     def state(self) -> State:
         """Return the same as `cluster`, as JSON with all fields."""
-        answer = self.state_answer()
-        state = _object(answer, "pid", "slaves", "frameworks")
-        self.check_leads(answer, state["pid"], state.get("leader"), state.get("elected_time"))
-        return state
+        return _object(self._ask_leader()[0])
 
-    def state_answer(self) -> Answer:
-        """Return the answer to `/master/state` unparsed, because it may be megabytes long. Raises `NoLeader`."""
+    def _ask_leader(self) -> tuple[Answer, ClusterState]:
         try:
-            return self.endpoint.get("/master/state", elsewhere=True)
+            answer = self.endpoint.get("/master/state", elsewhere=True)
         except NotReady as error:
             if _means_no_leader(error):
                 raise NoLeader(error.message, _WAIT_FOR_LEADER, answer=error.answer) from error
             raise
-
-    def check_leads(self, answer: Answer, pid: str, leader: str | None, elected: float | None) -> None:
-        """Raise `NoLeader` if the fields of a state are not those of a leader."""
-        if not leader:
+        cluster = decode_state(answer)
+        if not cluster.leader:
             raise NoLeader(f"{self.name} knows no leader", _WAIT_FOR_LEADER, answer=answer)
-        if leader != pid or not elected:
-            message = f"{self.name} does not lead, it names {address_of(leader)}"
+        if cluster.leader != cluster.pid or not cluster.elected_time:
+            message = f"{self.name} does not lead, it names {address_of(cluster.leader)}"
             raise NoLeader(message, "ask the leader", answer=answer)
+        return answer, cluster
 
     def draining(self) -> frozenset[str]:
         """Return the hostnames and IP addresses of the machines that are being drained for maintenance.

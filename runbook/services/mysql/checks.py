@@ -21,6 +21,7 @@ import pandas as pd
 from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
 from runbook.remote.hosts import Hosts
+from runbook.services.common.host_data import SANDBOX
 from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts
@@ -156,8 +157,6 @@ COMPARED = frozenset(
     }
 )
 """Options of `docker run` that no version of Mesos sets by itself."""
-SANDBOX = "/mnt/mesos/sandbox"
-"""The mount point of a task's sandbox: the default of mesos-slave's `sandbox_directory`."""
 
 
 def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tuple[str, tuple[str, str]]]:

@@ -12,9 +12,10 @@ from recorded_server import serving
 from recordings import LATER_VERDICTS
 
 from runbook import errors
-from runbook.services.marathon.apps import differences, dropped_fields, is_instance, outdated_tasks, without_fields
+from runbook.services.marathon.apps import differences, dropped_fields, without_fields
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain_app
+from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.marathon.validity import refusals
 from runbook.services.mesos.client import MesosMaster
@@ -93,11 +94,11 @@ def test_apps_tasks_and_deployments_are_understood() -> None:
         assert apps_table(client.apps())[["app", "running"]].to_dict("records") == [{"app": "/web", "running": 1}]
         assert list(tasks_table(client.tasks())["state"]) == ["healthy"]
         assert client.deployments()[0]["steps"] == [[{"action": "RestartApplication", "app": "/web"}]]
-    assert len(outdated_tasks(body("app-stuck")["app"])) == 1
+    assert len(MarathonApp.of(body("app-stuck")["app"]).outdated) == 1
 
 
 def test_a_failed_task_is_listed_but_is_no_instance() -> None:
-    assert [is_instance(task) for task in body("app-failing")["app"]["tasks"]] == [False]
+    assert [MarathonTask.of(task).is_instance for task in body("app-failing")["app"]["tasks"]] == [False]
     with marathon("app-failing", "queue-backoff", "tasks-failing", "pod-deployments") as client:
         assert "Command exited with status 3" in str(explain_app(client, "/fails"))
         assert list(tasks_table(body("tasks-failing")["tasks"])["state"]) == ["failed"]

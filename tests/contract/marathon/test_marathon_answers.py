@@ -12,9 +12,10 @@ from recorded_server import serving
 
 from runbook import errors
 from runbook.board.readers import event_of
-from runbook.services.marathon.apps import differences, outdated_tasks
+from runbook.services.marathon.apps import differences
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain_app
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.marathon.validity import require_valid
 
@@ -142,7 +143,7 @@ def test_sets_and_defaults_are_no_difference() -> None:
     ("name", "count"), [("app-healthy", 0), ("app-after-forced-cancel", 1), ("app-changed-and-scaled-to-0", 1)]
 )
 def test_tasks_of_an_earlier_definition_are_outdated(name: str, count: int) -> None:
-    assert len(outdated_tasks(body(name)["app"])) == count
+    assert len(MarathonApp.of(body(name)["app"]).outdated) == count
 
 
 # Reading

@@ -46,13 +46,13 @@ def test_a_persistent_volume_needs_its_disk() -> None:
 def test_a_task_on_a_persistent_volume_ends_before_its_successor_starts() -> None:
     app = {"id": "/hello", "container": PERSISTENT, "residency": {}, "tasks": [task(0)]}
     full = slave(1, used_resources={"cpus": 1, "mem": 128, "disk": 600, "ports": "[9000-9000]"})
-    assert Room(partial(capacity, full)).take(app, app) == "fits"
+    assert str(Room(partial(capacity, full)).take(app, app)) == "fits"
 
 
 def test_a_restart_frees_only_the_registration_on_which_the_task_runs() -> None:
     app = {"id": "/hello", "instances": 2, "upgradeStrategy": {"minimumHealthCapacity": 0}, "tasks": [task(0)]}
     both = [slave(1, used_resources={"cpus": 1}), slave(1, id="other", used_resources={"cpus": 1})]
-    assert "room for 1 of 2" in Room(partial(capacity, *both)).take(app, app)
+    assert "room for 1 of 2" in str(Room(partial(capacity, *both)).take(app, app))
 
 
 def test_a_slave_with_certain_room_is_preferred() -> None:
@@ -112,7 +112,7 @@ def test_a_deployment_and_a_drain_agree_on_drawn_clusters() -> None:
         moves = DrainForecast(registrations, [app], app["tasks"]).drain("node1")
         moved = sum(move.effect is Effect.MOVES for move in moves)
         expected = "fits" if moved == app["instances"] else f"DOES NOT FIT: room for {moved} of"
-        assert Room(partial(capacity, *slaves[1:])).take(app).startswith(expected), seed
+        assert str(Room(partial(capacity, *slaves[1:])).take(app)).startswith(expected), seed
         verdicts.add((moved > 0, moved == app["instances"]))
     assert verdicts == {(False, False), (True, False), (True, True)}
 

@@ -13,7 +13,8 @@ from runbook.errors import AppLocked, NoLeader, ServiceError
 from runbook.findings import Finding
 from runbook.services.common.known_failures import find_failures
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import KNOWN, explain, explain_lock, fit_table, host_ports
+from runbook.services.marathon.diagnose import KNOWN, explain, explain_lock
+from runbook.services.marathon.fit import fit_table, host_ports
 from runbook.services.mesos.tables import slaves_table
 
 Json = dict[str, Any]

@@ -11,7 +11,7 @@ from fake_marathon import marathon_site, site_of
 from marathon_answers import in_11, task
 
 from runbook.errors import EndpointUnreachable
-from runbook.services.marathon.tables import APPS, TASKS, apps_table, tasks_of, tasks_table
+from runbook.services.marathon.tables import APPS, TASKS, apps_table, placed_tasks, tasks_table
 
 HELLO = {"id": "hello", "cmd": "sleep 1", "instances": 2}
 
@@ -62,7 +62,7 @@ def test_the_state_of_a_task_follows_from_its_start_and_health_checks() -> None:
 def test_tasks_of_a_site_have_the_names_of_their_hosts() -> None:
     with marathon_site() as (site, fake):
         fake.put(HELLO)
-        assert list(tasks_of(site, "hello")["host"]) == ["node1", "node1"]
-        assert tasks_of(site, "none").empty
+        assert list(tasks_table(placed_tasks(site, "hello"))["host"]) == ["node1", "node1"]
+        assert tasks_table(placed_tasks(site, "none")).empty
     with pytest.raises(EndpointUnreachable):
-        tasks_of(site_of(5), "hello")
+        tasks_table(placed_tasks(site_of(5), "hello"))

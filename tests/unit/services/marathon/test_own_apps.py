@@ -369,19 +369,19 @@ def test_a_plan_adds_up_what_the_apps_need(cluster: Cluster) -> None:
 
 def test_a_restart_needs_room_beside_the_old_tasks_unless_they_end_first() -> None:
     current = {"id": "/a", **app(mem=60), "tasks": [task(0, app="/a")]}
-    assert "no room for a new task beside the old ones" in Room(lambda: slaves(40)).take(current, current)
+    assert "no room for a new task beside the old ones" in str(Room(lambda: slaves(40)).take(current, current))
     stops_first = current | {"upgradeStrategy": {"minimumHealthCapacity": 0}}
-    assert Room(lambda: slaves(40)).take(stops_first, current) == "fits"
+    assert str(Room(lambda: slaves(40)).take(stops_first, current)) == "fits"
 
 
 def test_room_counts_ports_and_constraints_and_may_be_unknown() -> None:
     for limit in ({"constraints": [["hostname", "UNIQUE"]]}, {"ports": [9001], "requirePorts": True}):
-        assert "room for 2 of 3" in Room(lambda: slaves(100, 100)).take(app(instances=3, **limit))
+        assert "room for 2 of 3" in str(Room(lambda: slaves(100, 100)).take(app(instances=3, **limit)))
 
     def silent() -> NoReturn:
         raise EndpointUnreachable("refused")
 
-    assert Room(silent).take(app()) == "unknown whether it fits: Mesos does not answer"
+    assert str(Room(silent).take(app())) == "unknown whether it fits: Mesos does not answer"
 
 
 # verify
