@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -13,7 +14,7 @@ from rehearsal.doubles.marathon.flags import SWITCHES, VALUES
 from rehearsal.images import Archive
 from rehearsal.rpms import Package
 from runbook.cli import main
-from runbook.services.marathon.steps import FLAGS
+from runbook.services.marathon.steps import flag_source
 from runbook.site import Site
 
 
@@ -52,9 +53,12 @@ def test_runbook_has_the_commands_of_the_lab() -> None:
     assert {"up", "down", "status", "shell"} <= {*result.output.split()}
 
 
-def test_the_product_knows_every_flag_of_the_marathon_double() -> None:
+def test_the_product_knows_every_flag_of_the_marathon_double(directory: LabDirectory) -> None:
     programs = {"help", "version"}  # flags that only print something
-    assert (VALUES.keys() | SWITCHES) - programs - FLAGS == set()
+    packaging = flag_source(load(directory, 3))
+    flags = packaging.options | replace(packaging, version=(1, 4, 13)).options
+    switches = {"disable_http" if name == "http" else name for name in SWITCHES}  # the real --help has no --http
+    assert (VALUES.keys() | switches) - programs - flags == set()
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 20])
