@@ -31,6 +31,7 @@ from runbook.remote.diff import ABSENT, before_after, compare_values
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret, mask, mask_data
+from runbook.site import Role, Site
 from runbook.steps.container_drift import NOT_SHOWN, Pair, unrequested, variables
 from runbook.steps.container_host import (
     docker_defaults,
@@ -42,6 +43,7 @@ from runbook.steps.container_host import (
     starting_units,
 )
 from runbook.steps.container_options import can_pass, create_options, mounts
+from runbook.steps.daemons import roles_of_containers
 from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
 from runbook.steps.services import steady
 
@@ -158,6 +160,12 @@ class Container(Step):
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (DockerInfo(), InspectedContainer(self.name), InspectedImage(self.image))
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        def is_meant(container: ContainerDetails) -> bool:
+            return container.name == self.name or not container.published_ports.keys().isdisjoint(self.ports)
+
+        return roles_of_containers(host_of(state), is_meant)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
@@ -413,6 +421,9 @@ class ServiceContainer(Container):
     allowed: tuple[str, ...] = field(default=(), kw_only=True)
     managed: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
     implied: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
+
+    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+        return ()  # its chapter has the guards
 
     def foreign(self, inspected: Mapping[str, Any], host: HostFacts) -> list[str]:
         """Return the names with which `allowed` accepts a container. Raises FactUnknown."""

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from functools import partial
 
 from runbook.facts import HostFacts
+from runbook.facts.contained import contained_processes
+from runbook.facts.containers import ContainerDetails
+from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
 from runbook.facts.processes import Process, ProcessDetails, Processes
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Step
@@ -28,6 +32,7 @@ _NAMES: Mapping[Role, str] = {
 }
 """The names of each daemon's units and programs."""
 
+_STARTS_CONTAINER = re.compile(r"\bdocker\s+(container\s+)?(run|start)\b|\bdocker[- ]compose\b")
 _JAVA_DAEMON = re.compile(r"[a-z.]*(QuorumPeer|marathon\.)Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*)")
 
 
@@ -49,12 +54,30 @@ def roles_of_names(*names: str) -> tuple[Role, ...]:
 
 
 def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
-    """Return the roles whose daemon a unit is: by its names, or by what it runs, directly or below a shell."""
+    """Return the roles whose daemon a unit is: by its names, or by what it runs, also in a shell or a container."""
     unit = host.value(Unit(name)) or NO_UNIT
     processes = host.existing([Process(unit.main_pid)] if unit.main_pid else [])
     if processes and processes[0].is_shell:
         processes += host.existing(map(Process, host.need(Processes()).children(unit.main_pid)))
-    return roles_of_names(name, unit.id, *(program for process in processes for program in _programs(process)))
+    roles = roles_of_names(name, unit.id, *(program for process in processes for program in _programs(process)))
+    commands = " ".join([unit.properties.get("ExecStart", ""), *(process.command for process in processes)])
+    if roles or not _STARTS_CONTAINER.search(commands):
+        return roles
+    return roles_of_containers(host, partial(_is_started_by, commands))
+
+
+def roles_of_containers(host: HostFacts, is_meant: Callable[[ContainerDetails], bool]) -> tuple[Role, ...]:
+    """Return the roles whose daemon runs in a container that `is_meant`, and not on the host. Raises FactUnknown."""
+    units = (unit for unit, program in DAEMON_PROCESSES.items() if not daemon_processes(host, *program))
+    found = ((unit, daemon) for unit in units for daemon in contained_processes(host, *DAEMON_PROCESSES[unit]))
+    return roles_of_names(*(unit for unit, daemon in found if is_meant(daemon.container)))
+
+
+def _is_started_by(commands: str, container: ContainerDetails) -> bool:
+    config = container.inspected["Config"]
+    if re.search("docker[- ]compose", commands) and "com.docker.compose.project" in (config.get("Labels") or {}):
+        return True
+    return not {container.name, config["Image"]}.isdisjoint(re.split(r"[\s=]", commands))
 
 
 def _programs(process: ProcessDetails) -> list[str]:

@@ -121,20 +121,24 @@ class ConfigurationPart(RestorablePart):
 
     def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
         unknown: list[str] = []
+        containers: dict[str, str] = {}
 
         def save_host(host: HostParameters) -> None:
             files = start_files(self.hosts, host)
             writer.add(_entry(host), checked(self._archive(host, files.paths), f"the configuration of {host.name}"))
             if files.containers:
                 writer.add_json(_containers_entry(host), files.containers)
+            if files.containers or files.lack:
+                containers[f"containers of {host.name}"] = files.lack
             unknown.extend(f"{daemon} on {host.name}" for daemon in files.unknown)
 
         lacks = _failures(save_host, hosts)
         names = [host.name for host in hosts if _item(host.name) not in lacks]
+        lacks |= {item: lack for item, lack in sorted(containers.items()) if lack}
         text = _described(len(names), lacks)
         if unknown:
             text += f"; could not determine the start files of {first(sorted(unknown), 5)}"
-        summary = {"text": text, "hosts": names, "holds": sorted(map(_item, names))}
+        summary = {"text": text, "hosts": names, "holds": sorted({*map(_item, names), *containers} - lacks.keys())}
         return {**summary, "lacks": lacks} if lacks else summary
 
     def needs(self, backup: Backup) -> list[str]:

@@ -26,11 +26,15 @@ _KERNEL = ("/proc/", "/sys/")
 
 @dataclass(frozen=True)
 class StartFiles:
-    """`unknown`: the daemons that could not be read. `containers`: the definition of each daemon's, by its program."""
+    """`unknown`: the daemons that could not be read. `containers`: the definition of each daemon's, by its program.
+
+    `lack`: why the definitions are incomplete.
+    """
 
     paths: tuple[str, ...] = ()
     unknown: tuple[str, ...] = ()
     containers: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    lack: str = ""
 
 
 def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
@@ -59,15 +63,17 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
         if not (launch.problem or launch.next_start):
             paths |= _of_other_init(facts, query)
     unknown = [launch.name for launch in launches if launch.problem]
-    definitions = {}
+    definitions, lack = {}, ""
     try:
         for container in daemon_containers(hosts.site, facts, host.roles).values():
             definitions[container.program] = definition(facts, container)
+            if container.role == "zookeeper" and container.process is None:
+                lack = f"{container}, so its zoo.cfg cannot be read"
             starters = NamedFiles(facts, ".*/docker")
             starters.follow(container.starters(facts))
             paths.update(mounted_settings(facts, container), starters.files)
-    except FactUnknown:
-        unknown.append("the containers")
+    except FactUnknown as error:
+        lack = error.message
     paths = {path for path in paths if not path.startswith(_KERNEL)}
     if "registry" in host.roles:
         registry = RegistrySettings.ask(hosts)
@@ -75,4 +81,4 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
             unknown.append("the registry")
         elif (mount := registry.mount_of(registry.file)) and mount.source:
             paths.add(posixpath.normpath(f"{mount.source}/{posixpath.relpath(registry.file, mount.destination)}"))
-    return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions)
+    return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions, lack)

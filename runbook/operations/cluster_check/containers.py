@@ -14,9 +14,10 @@ def findings(host: HostFacts, containers: Iterable[DaemonContainer]) -> Iterator
     """Yield the findings about the containers of a host's daemons. Raises FactUnknown."""
     for container in containers:
         title = ROLES[container.role].title
-        if container.process is None:
+        if container.is_stopped or container.is_restarting:
             hint = "read why it ended with `docker logs`; then start it with `docker start`, or with its unit"
-            yield Finding(host.name, f"the container of {title} is stopped", str(container), hint)
+            state = "is stopped" if container.is_stopped else "keeps restarting"
+            yield Finding(host.name, f"the container of {title} {state}", str(container), hint)
         elif container.details and not container.starts_at_boot(host):
             evidence = (
                 f"the container {container.name} has the restart policy {container.details.restart_policy}, and no "

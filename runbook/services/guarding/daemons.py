@@ -11,6 +11,7 @@ from pathlib import Path
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.containers import BY_HAND
 from runbook.services.docker import steps as docker
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, daemon_states
@@ -29,6 +30,7 @@ from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.running import ensemble_of, running_members
 from runbook.site import HostParameters, Role
 from runbook.steps import CommandService, Package, Rpm, Service
+from runbook.steps.containers import Container
 from runbook.steps.daemons import package_name
 
 
@@ -47,6 +49,9 @@ class _Rules(ABC):
             return self.package(host, step, step.name, step.version)
         if isinstance(step, Rpm):
             return self.package(host, step, step.package, step.version)
+        if isinstance(step, Container):
+            message = f"the runbook does not change the container of a daemon: {step.name} has the role {self.role}"
+            return JudgedStep(step, step, refusal=(message, BY_HAND))
         if not isinstance(step, Service | CommandService):
             raise ValueError(f"{step.label}: only a service or a package can get the guards of {self.role}")
         self._must_run[host.name] = step.running

@@ -219,7 +219,14 @@ class MarathonZnodes(RestorablePart):
         if unlisted := [host.name for host in self.site.having("mesos_slave") if host.name not in hosts.values()]:
             question += f", and any such task on {', '.join(unlisted)}, whose tasks the leading master does not know"
         note = "the start of Marathon is blocked until this restore has succeeded; then start it with chapter 4"
-        if unblockable := self._unblockable():
+        unblockable = self._unblockable()
+        if without_unit := [name for name in self._without_unit() if name not in unblockable]:
+            note = "only marathon.service is blocked until this restore has succeeded; start Marathon only then"
+            question += (
+                f". Only marathon.service is blocked, which is not enabled on {', '.join(without_unit)}: if anything "
+                "else starts Marathon there before the restore has succeeded, it may kill all tasks"
+            )
+        if unblockable:
             note = "start Marathon by hand, and only after this restore has succeeded"
             question += (
                 f". Nothing blocks its start on {', '.join(unblockable)}: if it starts there before the restore has "
@@ -283,8 +290,12 @@ class MarathonZnodes(RestorablePart):
     def _outside_unit(self, host: HostFacts) -> str:
         """Describe an instance that runs although its unit is stopped; empty if there is none."""
         container = daemon_containers(self.site, host, ["marathon"]).get("marathon")
-        if container and container.process:
+        if container and not container.is_stopped:
             return str(container)
+        starters = (path.rpartition("/")[2] for path in (container.starters(host) if container else ()))
+        for unit in host.existing(Unit(name) for name in starters if name.endswith(".service")):
+            if unit.active == "activating":
+                return f"{unit.id} is about to start marathon"
         processes = own_processes(host, "marathon")
         return f"marathon runs as process {processes[0].pid}" if processes else ""
 
@@ -296,6 +307,13 @@ class MarathonZnodes(RestorablePart):
 
         return [
             name for name, answer in self.hosts.having("marathon").examine(is_unblockable).items() if answer is True
+        ]
+
+    def _without_unit(self) -> list[str]:
+        """Return the hosts on which marathon.service is not enabled: they are new, or start Marathon otherwise."""
+        units = self.hosts.having("marathon").ask(Unit("marathon"))
+        return [
+            name for name, unit in units.items() if not (isinstance(unit, Found) and unit.value.enablement == "enabled")
         ]
 
     def restore(self, backup: Backup, plan: RestorePlan) -> None:

@@ -48,7 +48,7 @@ _SYSTEM_PATH = re.compile(r"/(sys|proc|dev|run|var/run|cgroup)(/.*)?")
 
 @dataclass(frozen=True)
 class DaemonContainer:
-    """The container of a daemon. Without `process` it is stopped. Without `details` only its unit is left (`--rm`)."""
+    """The container of a daemon. Without `process` that is down. Without `details` only a unit is left (`--rm`)."""
 
     role: Role
     name: str
@@ -60,9 +60,21 @@ class DaemonContainer:
         """The usual name of the daemon's unit and program."""
         return PROGRAMS[self.role]
 
+    @property
+    def is_stopped(self) -> bool:
+        """Whether nothing in it can start the daemon. Docker lists one that it is about to restart as running."""
+        return self.details is None or not (self.details.is_running or self.is_restarting)
+
+    @property
+    def is_restarting(self) -> bool:
+        """Whether it has ended, and Docker will start it again."""
+        return self.details is not None and bool(self.details.inspected["State"].get("Restarting"))
+
     def __str__(self) -> str:
-        if self.process is None:
+        if self.is_stopped:
             return f"{self.program} has the stopped container {self.name}"
+        if self.process is None:
+            return f"{self.program} has the container {self.name}, which is not stopped"
         return f"{self.program} runs in the container {self.name}"
 
     @property
@@ -118,7 +130,7 @@ def running_daemons(host: HostFacts, roles: Iterable[Role] = tuple(PROGRAMS)) ->
 def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dict[Role, DaemonContainer]:
     """Return the container of each of these roles whose daemon has one on the host. Raises FactUnknown.
 
-    A stopped container counts only if the daemon is not installed on the host itself.
+    One in which the daemon is down counts only if the daemon is not installed on the host itself.
     """
     containers = {}
     for role in (role for role in roles if role in PROGRAMS):
@@ -127,7 +139,7 @@ def daemon_containers(site: Site, host: HostFacts, roles: Iterable[Role]) -> dic
         running = (container for container in running_daemons(host, [role]) if _serves(site, host, container))
         container = next(running, None)
         if container is None and not _is_installed(site, host, role):
-            container = _stopped(host, role)
+            container = _without_daemon(site, host, role)
         if container is not None:
             containers[role] = container
     return containers
@@ -170,16 +182,22 @@ def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
     return unit is not None and unit.load == "loaded" and not _STARTS.search(unit.properties.get("ExecStart", ""))
 
 
-def _stopped(host: HostFacts, role: Role) -> DaemonContainer | None:
+def _without_daemon(site: Site, host: HostFacts, role: Role) -> DaemonContainer | None:
+    """Find a container by its name or image. One that runs goes first: its entry point may yet start the daemon."""
     if not may_have_containers(host):
         return None
     listed = host.value(AllContainers()) or ()
     image = _image_pattern(role)
     similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
-    for details in host.existing(InspectedContainer(row.id) for row in similar):
-        is_down = not details.is_running or details.inspected["State"].get("Restarting")
-        if is_down and details.is_reachable and SANDBOX not in details.environment:
-            return DaemonContainer(role, details.name, details)
+    others = {container.name for container in running_daemons(host, [role])}
+    containers = [
+        DaemonContainer(role, details.name, details)
+        for details in host.existing(InspectedContainer(row.id) for row in similar)
+        if details.is_reachable and SANDBOX not in details.environment and details.name not in others
+    ]
+    for container in sorted(containers, key=lambda container: container.is_stopped):
+        if container.is_stopped or _serves(site, host, container):
+            return container
     for file, command in _docker_commands(host):
         if re.search(image, command) and file.path != _RC_LOCAL.path:
             return DaemonContainer(role, f"of {file.name}")

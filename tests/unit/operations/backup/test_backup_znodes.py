@@ -450,6 +450,8 @@ def test_a_proof_has_three_results_and_the_limit_of_the_member(
             return writer.finish()
 
     monkeypatch.setattr(process, "functions", lambda site: f'as_user() {{ shift; "$@"; }}\nTMPDIR={tmp_path}\n')
+    # This machine may run a lab whose members are in containers.
+    monkeypatch.setattr("runbook.operations.backup.znodes.scratch_zookeeper.daemon_containers", lambda *_: {})
     host = {
         "name": "node1",
         "address": "127.0.0.1",

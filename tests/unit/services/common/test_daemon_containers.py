@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,10 +16,13 @@ from model_system import GB, disk, with_system
 
 from runbook.board.output import BYTES, tail
 from runbook.errors import StepFailed
+from runbook.facts.containers import InspectedContainer
 from runbook.facts.disks import Disk
+from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import LogEnd, LogLines
 from runbook.facts.system import BOOT_ID
 from runbook.findings import Severity
+from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.start_files import start_files
 from runbook.operations.backup.znodes.part import MarathonZnodes
@@ -25,10 +31,14 @@ from runbook.operations.cluster_check import hosts as host_checks
 from runbook.operations.collect.sources import container_variables, containers_of
 from runbook.operations.drain import DrainSlaves, ReturnSlaves
 from runbook.operations.drills import faults
+from runbook.operations.members import ChangeMembers
+from runbook.operations.members.transition import Transition
+from runbook.remote.engine.guarding import CallGuards
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers, refuse_containers
 from runbook.services.docker.steps import DockerPackage, DockerService
+from runbook.services.guarding.daemons import rules_of
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.overview import checks as preflight_checks
@@ -36,6 +46,9 @@ from runbook.services.overview.host_report import HostReport
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Role, Site
+from runbook.steps import Service
+from runbook.steps.containers import Container
+from runbook.store.health import PartHealth
 
 SITE = Site.parse(
     "name: test\nhosts:\n"
@@ -60,6 +73,17 @@ def running(role: Role, **container: Any) -> ModelHost:
     return run_in_container(host, "box", 40, *COMMANDS[role], **container)
 
 
+def without_daemon(role: Role, *, restarting: bool = False, **container: Any) -> ModelHost:
+    """Return a host whose container runs only its entry point, or waits to be restarted after a crash."""
+    host, fact = running(role, **container), InspectedContainer("id-box")
+    host.run(40, "/bin/sh", "/entrypoint.sh", in_container=True)
+    if restarting:
+        del host.processes[40]
+        state = {"Running": True, "Restarting": True, "Pid": 0}
+        host.given[fact] = replace(host.given[fact], inspected={**host.given[fact].inspected, "State": state})
+    return host
+
+
 def found(host: ModelHost) -> list[str]:
     return list(map(str, daemon_containers(SITE, host.facts(), NODE1.roles).values()))
 
@@ -82,6 +106,15 @@ def test_each_daemon_is_found_running_and_stopped(role: Role) -> None:
     assert found(host) == [f"{program} runs in the container box"]
     assert found(stop_container(host, "box")) == [f"{program} has the stopped container box"]
     assert found(host.unit(program)) == []
+
+
+def test_a_container_counts_while_its_supervisor_restarts_the_daemon() -> None:
+    host = without_daemon("zookeeper", image="mbabineau/zookeeper-exhibitor")
+    assert found(host) == ["zookeeper has the container box, which is not stopped"]
+    assert causes(host) == []
+    with pytest.raises(StepFailed, match="nor starts a second one"):
+        host.plan(zookeeper.service(SITE))
+    assert found(without_daemon("zookeeper", ports={12181: 2181})) == []
 
 
 def test_a_marathon_on_marathon_is_not_the_daemon() -> None:
@@ -162,6 +195,36 @@ def test_docker_is_not_restarted_below_a_daemon(role: Role, step: Any) -> None:
         host.plan(step)
 
 
+def guarded_plan(hosts: Hosts, host: ModelHost, step: Any, *pending: str) -> object:
+    guards = CallGuards(SITE, partial(rules_of, hosts))
+    return host.plan(guards.guarded(NODE1, step, host.state()), *pending)
+
+
+@pytest.mark.parametrize("role", ["zookeeper", "mesos_master", "marathon"])
+@pytest.mark.parametrize("command", ["/usr/bin/docker start -a box", "/usr/local/bin/docker-compose up -d"])
+def test_an_own_step_does_not_restart_the_unit_of_a_container(
+    on: Callable[..., Hosts], role: Role, command: str
+) -> None:
+    host = running(role).unit("stack", active="active", properties={"ExecStart": f"{{ argv[]={command} ; }}"})
+    host.given[InspectedContainer("id-box")].inspected["Config"]["Labels"] = {"com.docker.compose.project": "stack"}
+    step = Service("stack", restart_if_newer=("/etc/stack.env",))
+    with pytest.raises(StepFailed, match="runs in the container box"):
+        guarded_plan(on(host), host, step, "/etc/stack.env")
+    host.unit("stack", active="active", properties={"ExecStart": "{ argv[]=/usr/bin/docker start -a boxer ; }"})
+    assert guarded_plan(on(host), host, step, "/etc/stack.env").summary == "restart"
+
+
+def test_an_own_step_does_not_replace_the_container_of_a_daemon(on: Callable[..., Hosts]) -> None:
+    host = running("zookeeper", ports={2181: 2181})
+    details = host.given[InspectedContainer("id-box")]
+    host.given[InspectedContainer("box")] = replace(details, inspected={**details.inspected, "Image": "sha256:1"})
+    host.given[InspectedImage] = ImageDetails({"Id": "sha256:2", "Config": {}})
+    step = Container("box", "vendor/zookeeper:2", {2181: 2181})
+    with pytest.raises(StepFailed, match="does not change the container of a daemon"):
+        guarded_plan(on(host), host, step)
+    assert Container("other", "nginx:1").unguarded_roles(SITE, host.state()) == ()
+
+
 def test_a_hung_docker_is_not_restarted_below_a_daemon() -> None:
     host = silenced(running("zookeeper")).install("docker-engine", "1.11.1-1.el7.centos", int(STARTED + 50))
     with pytest.raises(StepFailed, match="Docker did not answer"):
@@ -183,6 +246,21 @@ def test_a_return_is_refused(on: Callable[..., Hosts]) -> None:
         operation.bring_up()
 
 
+@pytest.mark.parametrize("joins", [True, False])
+@pytest.mark.parametrize("role", PROGRAMS)
+def test_members_are_not_changed_beside_a_client_or_member_in_a_container(
+    monkeypatch: pytest.MonkeyPatch, role: Role, joins: bool
+) -> None:
+    more = NODE1.model_copy(update={"name": "node2", "address": "198.51.100.12", "roles": ("zookeeper",), "myid": 2})
+    larger = SITE.model_copy(update={"hosts": (NODE1, more)})
+    change = Transition(SITE, larger) if joins else Transition(larger, SITE)
+    on_models(monkeypatch, lambda name: running(role) if name == "node1" else running_docker())
+    operation = ChangeMembers.included(replace(Hosts.of(larger, mode=Mode.APPLY), site=larger if joins else SITE))
+    operation._transition = change
+    with pytest.raises(StepFailed, match=f"node1: {PROGRAMS[role]} runs in the container box. The runbook does not"):
+        operation.slaves()
+
+
 def test_a_drill_needs_daemons_that_units_control(on: Callable[..., Hosts]) -> None:
     with pytest.raises(StepFailed, match="does not freeze a daemon in a container"):
         faults.require_units(on(running("mesos_master")), ["mesos_master"])
@@ -194,11 +272,33 @@ def test_a_drill_needs_daemons_that_units_control(on: Callable[..., Hosts]) -> N
 
 @pytest.mark.parametrize(
     ("host", "cause"),
-    [(running("marathon"), "in the container box"), (running_docker().run(50, *COMMANDS["marathon"]), "as process 50")],
+    [
+        (running("marathon"), "in the container box"),
+        (running_docker().run(50, *COMMANDS["marathon"]), "as process 50"),
+        (without_daemon("marathon"), "box, which is not stopped"),
+        (without_daemon("marathon", restarting=True), "box, which is not stopped"),
+        (
+            running_docker()
+            .write(UNIT, "ExecStart=/usr/bin/docker run --rm mesosphere/marathon:v1\n")
+            .unit("scheduler", active="activating", sub="auto-restart"),
+            "scheduler.service is about to start marathon",
+        ),
+    ],
 )
 def test_znodes_are_not_restored_while_marathon_runs(on: Callable[..., Hosts], host: ModelHost, cause: str) -> None:
     outcome = MarathonZnodes(on(host), BackupSelection())._is_stopped()
     assert (outcome.holds, cause in outcome.text, "docker stop" in outcome.hint) == (False, True, True)
+
+
+def test_a_restore_promises_a_block_only_where_the_unit_starts_marathon(on: Callable[..., Hosts]) -> None:
+    def starters(host: ModelHost) -> tuple[list[str], list[str]]:
+        part = MarathonZnodes(on(host), BackupSelection())
+        return part._unblockable(), part._without_unit()
+
+    assert starters(running_docker().unit("marathon")) == ([], [])
+    assert starters(running_docker().unit("marathon", enablement="disabled")) == ([], ["node1"])
+    assert starters(running_docker()) == ([], ["node1"]), "as under supervisord"
+    assert starters(stop_container(running("marathon"), "box"))[0] == ["node1"]
 
 
 # reading and saving
@@ -254,3 +354,24 @@ def test_a_backup_has_the_definition_and_the_files_of_a_container(on: Callable[.
     assert saved["files"] == {"/conf/zoo.cfg": ZOO_CFG, "/data/myid": "1\n"}
     assert saved["container"]["Config"]["Env"] == ["JAAS=/secrets/jaas.conf", "DATA=/data"]
     assert "State" not in saved["container"]
+
+
+@pytest.mark.parametrize(
+    ("host", "cause"),
+    [
+        (running("zookeeper"), ""),
+        (stop_container(running("marathon"), "box"), ""),
+        (silenced(running("zookeeper")), "Docker did not answer"),
+        (stop_container(running("zookeeper"), "box"), "zoo.cfg cannot be read"),
+    ],
+)
+def test_a_backup_without_the_settings_of_a_container_is_not_whole(
+    on: Callable[..., Hosts], monkeypatch: pytest.MonkeyPatch, host: ModelHost, cause: str
+) -> None:
+    monkeypatch.setattr(ConfigurationPart, "_archive", lambda *_: iter(()))
+    writer = SimpleNamespace(add=lambda *_: None, add_json=lambda *_: None)
+    summary = ConfigurationPart(on(host), BackupSelection()).save(writer)
+    health = PartHealth(holds=frozenset(summary["holds"]), lacks=summary.get("lacks", {}))
+    assert (health.is_whole, "containers of node1" in health.holds) == (not cause, not cause)
+    assert cause in health.lacks.get("containers of node1", "")
+    assert summary["hosts"] == ["node1"]
