@@ -116,6 +116,8 @@ class ContainerDetails:
     @property
     def published_ports(self) -> Mapping[int, int]:
         """The port in the container, by the fixed TCP port of the host that leads to it."""
+        if self.has_host_network:  # Docker then ignores -p
+            return {}
         bindings = (self.inspected.get("HostConfig") or {}).get("PortBindings") or {}
         return {
             int(binding["HostPort"]): int(port.removesuffix("/tcp"))

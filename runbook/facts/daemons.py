@@ -17,11 +17,14 @@ SANDBOX = "MESOS_SANDBOX"
 
 DAEMON_PROCESSES = {
     "zookeeper": ("java", ".*QuorumPeerMain"),
-    "mesos-master": ("mesos-master", ".*"),
-    "mesos-slave": ("mesos-(slave|agent)", ".*"),
+    "mesos-master": ("(lt-)?mesos-master", ".*"),
+    "mesos-slave": ("(lt-)?mesos-(slave|agent)", ".*"),
     "marathon": ("java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"),
 }
-"""`names` and `word` of `daemon_processes`, by the usual name of the daemon's unit."""
+"""`names` and `word` of `daemon_processes`, by the usual name of the daemon's unit.
+
+In the directory in which Mesos was built, libtool runs its programs with the prefix `lt-`.
+"""
 
 
 def daemon_processes(host: HostFacts, names: str, word: str = ".*") -> list[ProcessDetails]:

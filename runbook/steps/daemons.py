@@ -85,7 +85,8 @@ def _programs(process: ProcessDetails) -> list[str]:
         return [word for word in process.arguments if _JAVA_DAEMON.fullmatch(word)]
     if re.fullmatch("docker(-current|-latest)?", process.name):  # `docker run` has that name too
         return [process.name] if "daemon" in process.arguments else []
-    return [process.name] if process.name.startswith(("mesos-", "dockerd")) else []
+    name = process.name.removeprefix("lt-")  # see DAEMON_PROCESSES
+    return [name] if name.startswith(("mesos-", "dockerd")) else []
 
 
 def roles_of_package(site: Site, spec: str) -> tuple[Role, ...]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from typing import TypeVar
 
-from runbook.facts import Found, HostFacts, Unknown
+from runbook.facts import Fact, Found, HostFacts, Unknown
 from runbook.facts.contained import ContainedProcess, contained_processes
 from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
 from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, DockerInfo
@@ -15,6 +16,8 @@ from runbook.facts.processes import ProcessDetails
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel, support_for
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change
+
+Value = TypeVar("Value")
 
 MESOS, MARATHON, DOCKER = ("mesos-master", "mesos-slave"), ("marathon",), ("docker",)
 """The units of each package."""
@@ -29,7 +32,7 @@ def installed_as(host: HostFacts, name: str, desired: str | None) -> str:
     With dpkg, the release names the distribution and its build, as in `0.28.0-2.0.16.ubuntu1404`. The runbook cannot
     replace one by another, so a package with the desired version of the program counts as the desired one.
     """
-    package = host.value(InstalledPackage(name)) if has_packages(host, name) else None
+    package = from_packages(host, InstalledPackage(name))
     if package is None:
         return ""
     if desired in (None, package.version) or _numbers(package.version) != _numbers(desired or ""):
@@ -37,9 +40,18 @@ def installed_as(host: HostFacts, name: str, desired: str | None) -> str:
     return str(desired) if package_manager(host) == "dpkg" else package.version
 
 
+def from_packages(host: HostFacts, fact: Fact[Value]) -> Value | None:
+    """Return the value of a fact about packages; None also on a host without rpm and dpkg. Raises FactUnknown."""
+    return host.value(fact) if _may_answer(host, fact) else None
+
+
 def has_packages(host: HostFacts, name: str) -> bool:
     """Return whether the host has rpm or dpkg. An answer about the package `name` proves that."""
-    if not isinstance(host[InstalledPackage(name)], Unknown):
+    return _may_answer(host, InstalledPackage(name))
+
+
+def _may_answer(host: HostFacts, fact: Fact[Value]) -> bool:
+    if not isinstance(host[fact], Unknown):
         return True
     platform = host[Platform()]
     return not isinstance(platform, Found) or bool(platform.value.package_manager)

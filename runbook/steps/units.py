@@ -25,6 +25,7 @@ from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask_arguments
+from runbook.steps.installing import from_packages
 
 
 class ReportOnlyStep(Step):
@@ -60,7 +61,7 @@ class UnitFile:
         for file in host.existing(map(FileText, paths)):
             path = host.need(RealPath(file.path))
             is_listed = path in packaged or (file.path in packaged and not file.is_link)
-            owned = is_listed or host.value(OwningPackage(path)) is not None
+            owned = is_listed or from_packages(host, OwningPackage(path)) is not None
             files.append(cls(path, mask_arguments(file.text) if file.kind == "file" else "", owned))
         return files
 
@@ -103,7 +104,10 @@ class PackagedUnit(ReportOnlyStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        if host.value(PackageFiles(self.package)) is None and (host.value(Unit(self.unit)) or NO_UNIT).fragment:
+        if (
+            from_packages(host, PackageFiles(self.package)) is None
+            and (host.value(Unit(self.unit)) or NO_UNIT).fragment
+        ):
             return Change(f"not evaluated: no package {self.package} to compare it with", kept=True, is_evaluated=False)
         differences = self.differences(host)
         if not differences:
@@ -114,7 +118,7 @@ class PackagedUnit(ReportOnlyStep):
 
     def differences(self, host: HostFacts) -> dict[str, str]:
         """Return the differences from the packaged unit, each with its diff. Raises FactUnknown."""
-        paths = host.value(PackageFiles(self.package))
+        paths = from_packages(host, PackageFiles(self.package))
         if paths is None:  # the step of the package reports that
             return {}
         unit = host.value(Unit(self.unit)) or NO_UNIT

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ from runbook.operations.adopt.draft import Draft, Section
 from runbook.operations.adopt.inventory import ServiceInventory, inventory
 from runbook.operations.adopt.mistakes import left_behind, mistakes
 from runbook.operations.adopt.parameters import parameters
+from runbook.operations.adopt.protection import missing_secrets
 from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -54,8 +55,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     """Read the cluster to which the hosts at `addresses` belong. Changes nothing, and does not write the file.
 
     `path` is the future parameter file; the cluster is named after it. Raises HostUnreachable if none of the
-    hosts answers, RunbookError if they run nothing, ParameterError for an invalid address or `access`, and
-    SecretError if a secret of a protected cluster is missing.
+    hosts answers, RunbookError if they run nothing, and ParameterError for an invalid address or `access`.
     """
     discovery = discover(addresses, access)
     if not discovery.surveys:
@@ -76,8 +76,9 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     services = inventory(discovery, draft, site, workload)
     draft.notes[()] = f"{services.text}\n\n{draft.notes[()]}".rstrip()
     text, site = accepted(draft, path)
-    findings = [*_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
-    findings += [*_compared(draft, site), *_missing(site)]
+    secrets = missing_secrets(discovery.surveys)
+    findings = [*_locked_out(secrets), *_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
+    findings += [*_compared(draft, site), *_missing(site, secrets)]
     table = Findings(f"{site.name}: differences and mistakes", tuple(findings))
     files = writing.files(draft.data, draft.notes, path)
     return Adoption(text, site, table, not discovery.unreachable, files, services)
@@ -171,10 +172,19 @@ def _unanswered(discovery: Discovery, workload: MarathonWorkload) -> Iterator[Fi
         yield Finding("", "a service did not answer", problem, hint)
 
 
-def _missing(site: Site) -> Iterator[Finding]:
-    """Yield the secrets and files that a rollout needs from this machine."""
+def _locked_out(secrets: Mapping[str, str]) -> Iterator[Finding]:
+    for name, cause in secrets.items():
+        hint = (
+            "set the variable to `user:password` (read -rs NAME; export NAME), remove the file, and run `adopt` again: "
+            "hosts or apps may be missing"
+        )
+        yield Finding("", "the cluster is protected, and a secret is missing", f"{name}: {cause}", hint)
+
+
+def _missing(site: Site, reported: Collection[str]) -> Iterator[Finding]:
+    """Yield the secrets and files that a rollout needs from this machine, except for the `reported` parameters."""
     for cause, problems in (
-        ("a secret is not on this machine", site.missing_secrets()),
+        ("a secret is not on this machine", [item for item in site.missing_secrets() if item.field not in reported]),
         ("a file is not on this machine", site.missing_files(skip_unknown=True)),
     ):
         for problem in problems:

@@ -167,6 +167,8 @@ class Discovery:
                 key = self.key(address)
                 own_port = daemons[key][1] if key in daemons else 0
                 listed_port = self.ports.get(role, {}).get(address)
+                if listed_port and (listed := self.host(address)):
+                    listed_port = listed.reached_at(role, listed_port)
                 daemons[key] = ([address, key], listed_port or own_port or self.usual_port(role))
         return daemons
 
@@ -275,7 +277,7 @@ class Discovery:
 def discover(addresses: Sequence[str], access: Access) -> Discovery:
     """Survey the hosts at `addresses`, and all other hosts of their cluster.
 
-    Raises nothing for a host that fails, and SecretError if a secret of a protected cluster is missing.
+    Raises nothing for a host or a service that fails.
     """
     discovery, waiting = Discovery(), list(dict.fromkeys(map(str.lower, addresses)))
     access.site(waiting)  # refuses what the operator mistyped; an invalid address in the cluster is only a finding
@@ -403,7 +405,7 @@ def _ask_daemons(discovery: Discovery, access: Access) -> None:
 
 
 def services_site(discovery: Discovery, access: Access) -> Site:
-    """Return a preliminary site with the protection of the services, and use its routes. Raises SecretError."""
+    """Return a preliminary site with the protection of the services, and use its routes."""
     site = protected(access.site([host.login for host in discovery.surveys]), discovery.surveys, access.ca)
     routes.use(site)
     return site

@@ -83,11 +83,18 @@ class ClusterHost:
         daemon = self.member if role == "zookeeper" else self.daemon(role)
         if process is None:
             is_hidden = daemon.problem or (daemon.report and not daemon.report.problem)
-            return None if is_hidden else support_for(platform)
+            return None if is_hidden else support_for(platform, container=self.survey.down.get(role, ""))
         if role == "zookeeper":  # zkServer.sh needs no unit and no package
-            return support_for(platform, container=process.container)
-        is_packaged = self.package_version(role) is not None
-        return support_for(platform, container=process.container, has_unit=bool(process.unit), is_packaged=is_packaged)
+            support = support_for(platform, container=process.container)
+            is_named = process.unit or self.member.pid_dir or self.member.problem
+            obstacle = "" if is_named else "no unit started it, and no pid file names it"
+        else:
+            is_packaged, has_unit = self.package_version(role) is not None, bool(process.unit)
+            support = support_for(platform, container=process.container, has_unit=has_unit, is_packaged=is_packaged)
+            obstacle = "" if process.unit == UNITS[role] else f"its unit is not {UNITS[role]}.service"
+        if obstacle and support.level > SupportLevel.READ:
+            return replace(support_for(platform, has_unit=False), cause=obstacle)
+        return support
 
     def allows(self, role: Role, level: SupportLevel) -> bool:
         """Return whether the runbook is known to have this level of support for a role here."""

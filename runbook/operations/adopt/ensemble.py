@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from runbook.findings import Finding
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
 from runbook.operations.adopt.member import MemberSurvey
-from runbook.operations.adopt.survey import HostSurvey, number
+from runbook.operations.adopt.survey import HostSurvey, host_port, number
 from runbook.services.zookeeper.config import ServerLine
 
 
@@ -30,9 +30,10 @@ def zookeeper(draft: Draft) -> Section:
     def setting(name: str, key: str, default: int) -> int | None:
         # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
         known = (host for host, config in configs.items() if key in config.values or members[host].conf_dir)
-        return number(
-            draft.common(f"zookeeper.{name}", {host: configs[host].values.get(key, str(default)) for host in known})
-        )
+        values = {host: configs[host].values.get(key, str(default)) for host in known}
+        if key == "clientPort":
+            values = {host: host_port(members[host].process, port) for host, port in values.items()}
+        return number(draft.common(f"zookeeper.{name}", values))
 
     paths = {host: _paths(member) for host, member in members.items()}
     on_host = [host for host in asked if not ((process := members[host].process) and process.container)]

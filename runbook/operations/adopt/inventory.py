@@ -146,7 +146,9 @@ def _daemon(host: ClusterHost, role: Role) -> FoundService:
         unasked.append(host.survey.containers.problem)
     if role != "zookeeper":
         unasked += host.daemon(role).undetermined[:1]
-    if process is None:
+    if process is None and not problem and host.survey and role in host.survey.down:
+        started_by = f"container {host.survey.down[role]}, in which it is down"
+    elif process is None:
         started_by = UNKNOWN if problem else "nothing: it is stopped"
     elif process.container:
         started_by = f"container {process.container}"

@@ -94,6 +94,7 @@ class MemberSurvey:
         """Read a server through the root directory of its process. Its home and its user are not the host's."""
         server, container = contained.process, contained.container
         process = DaemonProcess(server.pid, server.user, (), {}, "", container=container.name, mounts=container.mounts)
+        process = replace(process, published=container.published_ports)
 
         def inside(path: str) -> str:
             return contained.inside(posixpath.normpath(_absolute(server, path)))

@@ -46,7 +46,7 @@ def mesos(draft: Draft) -> Section:
 
 def _master(draft: Draft, masters: Mapping[str, DaemonSurvey]) -> Section:
     return {
-        "port": number(draft.common("mesos.master.port", _flags(masters, "port", "5050"))),
+        "port": number(draft.common("mesos.master.port", _ports(masters, 5050))),
         "work_dir": _directory(draft, "mesos.master.work_dir", masters),
         "log_dir": _directory(draft, "mesos.master.log_dir", masters),
         "allow_even": needs_allow_even(sum("mesos_master" in host.roles for host in draft.hosts)),
@@ -59,7 +59,7 @@ def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         return draft.common(f"mesos.slave.{name}", _flags(slaves, name, default))
 
     return {
-        "port": number(flag("port", str(DEFAULT_PORT))),
+        "port": number(draft.common("mesos.slave.port", _ports(slaves, DEFAULT_PORT))),
         "work_dir": _directory(draft, "mesos.slave.work_dir", slaves, DEFAULT_WORK_DIR),
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
@@ -70,6 +70,10 @@ def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
 
 def _flags(daemons: Mapping[str, DaemonSurvey], name: str, default: str | None) -> dict[str, str | None]:
     return {host: daemon.flag(name) or default for host, daemon in daemons.items()}
+
+
+def _ports(daemons: Mapping[str, DaemonSurvey], default: int) -> dict[str, str]:
+    return {host: daemon.port("port", default) for host, daemon in daemons.items()}
 
 
 def _directory(draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], default: str | None = None) -> str | None:

@@ -112,7 +112,7 @@ def _syslog(draft: Draft) -> Section:
 def _marathon(draft: Draft) -> Section:
     daemons = draft.daemons("marathon")
     version = draft.version("marathon.version", "marathon")
-    ports = {host: daemon.flag("http_port") or str(PORT) for host, daemon in daemons.items()}
+    ports = {host: daemon.port("http_port", PORT) for host, daemon in daemons.items()}
     libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items() if daemon.flags}
     port = draft.common("marathon.libprocess_port", libprocess)
     # From 1.5 on, a rollout would otherwise make the tasks run as root.

@@ -54,23 +54,26 @@ def recognised(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, dict
     return {name: {key: value for key, value in values.items() if value} for name, values in sections.items()}
 
 
-def protected(site: Site, surveys: Sequence[HostSurvey], ca: Path | None) -> Site:
-    """Return a preliminary site with the protection that the hosts show.
-
-    Raises SecretError, which names all secrets that are missing: without them, hosts and apps would be left out.
-    """
-    sections, missing = recognised(surveys, ca), []
-    for section, values in sections.items():
+def missing_secrets(surveys: Sequence[HostSurvey]) -> dict[str, str]:
+    """Return why each secret of the protection cannot be used on this machine, by its parameter."""
+    missing = {}
+    for section, values in recognised(surveys, None).items():
         for name, value in values.items():
             try:
                 if isinstance(value, SecretReference):
                     value.resolve_login()
             except SecretError as error:
-                missing.append(f"{section}.{name}: {error.message}")
-    if missing:
-        hint = "set each variable to `user:password` (read -rs NAME; export NAME), then run `adopt` again"
-        raise SecretError("\n".join(["the cluster is protected, and these secrets are needed:", *missing]), hint)
-    return site.model_copy(update={name: site.value(name).model_copy(update=new) for name, new in sections.items()})
+                missing[f"{section}.{name}"] = error.message
+    return missing
+
+
+def protected(site: Site, surveys: Sequence[HostSurvey], ca: Path | None) -> Site:
+    """Return a preliminary site with the protection that the hosts show, except for the `missing_secrets`."""
+    missing, sections = missing_secrets(surveys), {}
+    for section, values in recognised(surveys, ca).items():
+        usable = {name: value for name, value in values.items() if f"{section}.{name}" not in missing}
+        sections[section] = site.value(section).model_copy(update=usable)
+    return site.model_copy(update=sections)
 
 
 def _setting(daemon: DaemonSurvey, name: str) -> str | None:

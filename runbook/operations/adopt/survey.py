@@ -28,6 +28,7 @@ from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers
 from runbook.services.common.daemon.flags import ConfiguredFlag, Flags
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
@@ -42,6 +43,7 @@ from runbook.services.overview.leftovers import rsyslog_rules
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.zookeeper.config import ServerLine
 from runbook.site import Role, Site
+from runbook.steps.installing import from_packages
 
 Part = TypeVar("Part")
 
@@ -136,6 +138,10 @@ class DaemonSurvey:
                     causes.append(error.message)
         return causes
 
+    def port(self, name: str, default: int) -> str:
+        """Return the value of a flag for a port; for a container, the port of the host that leads to it."""
+        return host_port(self.process, self.flag(name) or str(default))
+
     def host_path(self, path: str) -> str | None:
         """Return where a path of the daemon is on its host; None if it exists only in its container."""
         return self.process.host_path(path) if self.process else path
@@ -165,6 +171,7 @@ class HostSurvey:
     and version of Docker's package. packaging: as in `mesos.packaging`. zk: the first line of /etc/mesos/zk.
     rpms: SHA-256, package, version-release and path of each RPM file. rules: rsyslog's files for Mesos, by path.
     ports: its listening TCP ports; None if they are unknown. unread: the cause for each part that could not be read.
+    down: the name of each container in which the daemon of a role is down.
     """
 
     login: str
@@ -182,6 +189,7 @@ class HostSurvey:
     platform: HostPlatform | None = None
     ports: frozenset[int] | None = frozenset()
     unread: Mapping[str, str] = field(default_factory=dict)
+    down: Mapping[Role, str] = field(default_factory=dict)
 
     @classmethod
     def read(cls, site: Site, login: str, host: HostFacts) -> HostSurvey:
@@ -233,7 +241,13 @@ class HostSurvey:
             unread=unread,
         )
         resolved = part("name and addresses", partial(MachineReport.read, names=survey.names), survey.machine)
-        return replace(survey, machine=resolved)
+        is_known = not (survey.containers.problem or survey.problems)
+        down = part("stopped containers", partial(survey._down, site), {}) if is_known else {}
+        return replace(survey, machine=resolved, down=down)
+
+    def _down(self, site: Site, host: HostFacts) -> dict[Role, str]:
+        roles = [role for role in PROGRAMS if not (self.runs(role) or (role == "zookeeper" and self.member.homes))]
+        return {role: container.name for role, container in daemon_containers(site, host, roles).items()}
 
     def probed(self, site: Site) -> HostSurvey:
         """Return the survey with the daemons that answer at their usual ports, although no process was found."""
@@ -276,13 +290,20 @@ class HostSurvey:
         return self.member.running if role == "zookeeper" else self.daemon(UNITS.get(role, "")).running
 
     def port(self, role: Role) -> int:
-        """Return the port at which the daemon of a role serves clients."""
+        """Return the port of the host at which the daemon of a role serves clients."""
+        usual = USUAL_PORTS[role][0]
         if role == "zookeeper":
             in_lines = (str(server.client_port) for server in self.servers.values() if server.client_port)
-            port = self.member.config.values.get("clientPort") or next(in_lines, None)
+            own = self.member.config.values.get("clientPort") or next(in_lines, str(usual))
+            port = host_port(self.member.process, own)
         else:
-            port = self.daemon(UNITS[role]).flag("http_port" if role == "marathon" else "port")
-        return number(port) or USUAL_PORTS[role][0]
+            port = self.daemon(UNITS[role]).port("http_port" if role == "marathon" else "port", usual)
+        return number(port) or usual
+
+    def reached_at(self, role: Role, port: int) -> int:
+        """Return the port of the host for one that the daemon of a role announces."""
+        process = self.member.process if role == "zookeeper" else self.daemon(UNITS[role]).process
+        return process.host_port(port) if process else port
 
     @cached_property
     def servers(self) -> Mapping[int, ServerLine]:
@@ -341,6 +362,11 @@ def number(text: str | None) -> int | None:
     return int(text) if text and text.isdecimal() else None
 
 
+def host_port(process: DaemonProcess | None, port: str) -> str:
+    """Return the port of the host that leads to a port in the settings of a process."""
+    return str(process.host_port(int(port))) if process and port.isdecimal() else port
+
+
 def without_port(address: str) -> str:
     """Return the host of `host:port`."""
     return address.rpartition(":")[0] or address
@@ -353,7 +379,8 @@ def with_url(surveys: Iterable[HostSurvey]) -> list[HostSurvey]:
 
 
 def _packages(host: HostFacts) -> dict[str, str]:
-    return {package.name: package.version for package in host.existing(map(InstalledPackage, PACKAGES))}
+    packages = (from_packages(host, InstalledPackage(name)) for name in PACKAGES)
+    return {package.name: package.version for package in packages if package}
 
 
 def _rules(host: HostFacts) -> dict[str, str]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from runbook.errors import UnexpectedAnswer
+from runbook.facts.daemons import DAEMON_PROCESSES
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
 from runbook.hashing import sha256
@@ -75,7 +76,7 @@ def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
             role="mesos_master",
             variables={"ZK": "zk", "IP": "ip", "PORT": "port", "CLUSTER": "cluster", "LOGS": "log_dir"},
             own=frozenset({"quorum", "ip", "hostname", "work_dir", "cluster", "port", "zk", "log_dir"}),
-            names=MASTER,
+            names=DAEMON_PROCESSES[MASTER][0],
             implied={"port": "5050"},
             znodes={"zk": MESOS},
             judged=frozenset({"zk", "quorum"}),
@@ -84,7 +85,7 @@ def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
         role="mesos_slave",
         variables={"MASTER": "master", "IP": "ip", "LOGS": "log_dir", "ISOLATION": "isolation"},  # it has no PORT
         own=frozenset({"ip", "hostname", "master", "log_dir", *LISTS, *_SLAVE_DEFAULTS}),
-        names="mesos-(slave|agent)",
+        names=DAEMON_PROCESSES[SLAVE][0],
         implied=_SLAVE_DEFAULTS,
         znodes={"master": MESOS},
         judged=frozenset({"master", "work_dir"}),

@@ -25,6 +25,7 @@ from runbook.facts.packages import InstalledPackage, PackageFiles
 from runbook.remote.engine.step import Change, host_of
 from runbook.services.mesos.flags import SLAVE
 from runbook.site.schema import MesosParameters
+from runbook.steps.installing import from_packages
 from runbook.steps.units import ReportOnlyStep
 
 _UNIT = re.compile(r".*/systemd/system/(mesos-(?:slave|agent)[.]service)")
@@ -48,11 +49,11 @@ class SlavePackaging(ReportOnlyStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        installed = host.value(InstalledPackage(self.mesos.package))
+        installed = from_packages(host, InstalledPackage(self.mesos.package))
         version = installed.version if installed else ""
         if self.mesos.version not in (version, version.partition("-")[0]):  # the step of the package reports that
             return None
-        paths = host.value(PackageFiles(self.mesos.package)) or ()
+        paths = from_packages(host, PackageFiles(self.mesos.package)) or ()
         units = {match[1]: path for path in paths if (match := _UNIT.fullmatch(path))}
         package = f"{self.mesos.package} {version}"
         if units and f"{SLAVE}.service" not in units:

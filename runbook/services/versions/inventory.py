@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.daemons import daemon_processes, main_pid
+from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes, main_pid
 from runbook.facts.files import FileText, PathStatus, matching_files
 from runbook.facts.options import parse_flags
 from runbook.facts.packages import InstalledPackage
@@ -83,7 +83,7 @@ def _library(host: HostFacts, pid: int) -> list[str]:
 
 def _has_default_work_dir(host: HostFacts) -> bool:
     # The unit's main process may be a wrapper, whose command line does not show the flags. A wrapper loads no libmesos.
-    slaves = daemon_processes(host, "mesos-(slave|agent)")
+    slaves = daemon_processes(host, *DAEMON_PROCESSES["mesos-slave"])
     if pid := main_pid(host, _UNITS["mesos_slave"]):
         slaves += host.existing([Process(pid)])
     for slave in slaves:

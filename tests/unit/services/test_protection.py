@@ -24,12 +24,12 @@ from loopback import Loopback, Request, answer
 from model_daemons import install_marathon, install_mesos, start, write_flags, write_unit
 from model_host import ModelHost
 
-from runbook.errors import ParameterError, SecretError, ServiceError, StepFailed
+from runbook.errors import ParameterError, ServiceError, StepFailed
 from runbook.findings import Severity
 from runbook.operations.adopt.adoption import accepted
 from runbook.operations.adopt.discovery import Access
 from runbook.operations.adopt.parameters import parameters
-from runbook.operations.adopt.protection import protected
+from runbook.operations.adopt.protection import missing_secrets, protected
 from runbook.operations.cluster_check import access
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.protection import AsksForCredentials, Protection, UrlVariables, url_file
@@ -285,9 +285,10 @@ def test_adopt_recognises_the_protection_and_writes_no_secret() -> None:
 
 
 def test_adopt_names_all_secrets_that_it_needs() -> None:
-    with pytest.raises(SecretError) as refused:
-        protected(site(), discovery(site(), node1=protect).surveys, None)
-    assert refused.value.message.count("env:RUNBOOK_") == 4
+    surveys = discovery(site(), node1=protect).surveys
+    assert " ".join(missing_secrets(surveys).values()).count("env:RUNBOOK_") == 4
+    preliminary = protected(Access().site(["198.51.100.11"]), surveys, None)
+    assert (preliminary.mesos.https, preliminary.mesos.credentials) == (True, None)
 
 
 # cluster_check

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from itertools import dropwhile
 
@@ -53,6 +53,13 @@ class DaemonProcess:
     container: str = ""
     """Its Docker container; empty on the host. Such a daemon has no `unit`, even if one runs `docker run`."""
     mounts: Mapping[str, str] = field(default_factory=dict, repr=False)
+    published: Mapping[int, int] = field(default_factory=dict, repr=False)
+    """The port in its container, by the port of the host that leads to it."""
+
+    def host_port(self, port: int) -> int:
+        """Return the port of the host at which a port of the daemon is reached."""
+        outer = [outer for outer, inner in self.published.items() if inner == port]
+        return port if port in outer else min(outer, default=port)
 
     def host_path(self, path: str) -> str | None:
         """Return where a path of the daemon is on the host; None if it exists only in its container."""
@@ -218,6 +225,7 @@ class LaunchQuery:
         arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
         mounts, place = contained.container.mounts, f"container {name}"
         process = DaemonProcess(running.pid, running.user, arguments, environment, "", running.open_files, name, mounts)
+        process = replace(process, published=contained.container.published_ports)
         start = NextStart(running.user, arguments, environment, dict.fromkeys(environment, place), place)
         return Launch(self.unit, process=process, next_start=start)
 

@@ -19,7 +19,7 @@ from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
 from runbook.steps import Service
-from runbook.steps.installing import MESOS, installed_as, package_manager, unpackaged
+from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged
 from runbook.steps.services import starts
 from runbook.wording import plural
 
@@ -141,11 +141,11 @@ class PackagedDaemon(Service):
         """Return the foreign drop-ins on a host. Raises FactUnknown."""
         paths = [path for path in self.unit_on(host).drop_ins if path not in self.own_drop_ins]
         files = [file for file in host.existing(map(PathStatus, paths)) if file.name not in self.allowed_drop_ins]
-        return [file for file in files if host.value(OwningPackage(file.path)) is None]
+        return [file for file in files if from_packages(host, OwningPackage(file.path)) is None]
 
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(host, pending)
-        package, started = host.value(InstalledPackage(self.package)), self.started_on(host)
+        package, started = from_packages(host, InstalledPackage(self.package)), self.started_on(host)
         is_newer = package is not None and started is not None and package.installed > started
         if is_newer or package_mark(self.package) in pending:
             reasons.append(package_mark(self.package))

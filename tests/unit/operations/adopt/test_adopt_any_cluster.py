@@ -17,22 +17,28 @@ import pytest
 from adopted_hosts import apps, model_of
 from kazoo.exceptions import NoNodeError
 from model_daemons import PIDS
-from model_docker import run_in_container, running_docker, silenced
+from model_docker import run_in_container, running_docker, silenced, stop_container, without_docker
 from model_host import ModelHost, on_models
 from model_system import networked
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, NotReady
 from runbook.facts import Unknown
+from runbook.facts.containers import InspectedContainer
 from runbook.facts.files import FileDigest, FileText
 from runbook.facts.names import Interfaces
-from runbook.facts.packages import InstalledPackage, OwningPackage
+from runbook.facts.packages import ChangedFiles, InstalledPackage, OwningPackage, PackageFiles
 from runbook.facts.processes import Process
 from runbook.facts.system import HelpText, HostPlatform, Platform, SupportLevel, SystemName, Uname
 from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.operations.adopt import Access, Adoption, FoundService, adopt, adoption, listing, reports
 from runbook.operations.adopt.reports import DaemonAnswer
+from runbook.operations.adopt.survey import daemon_steps
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.protection import Protection
 from runbook.services.marathon import checks as marathon_checks
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import Site
@@ -268,6 +274,71 @@ def test_paths_of_containers_are_those_on_the_host(cluster: Cluster) -> None:
     assert row(result, "registry").found == "no container on these hosts"
 
 
+def test_ports_of_containers_are_those_on_the_host(cluster: Cluster) -> None:
+    for myid, ip in enumerate(IPS, start=1):
+        host = cluster.hosts[f"node{myid}"] = in_containers(ip, myid)
+        for name, inner, outer in (("zk", 2181, 12181), ("mesos-master", 5050, 15050), ("marathon", 8280, 18280)):
+            bindings = {f"{inner}/tcp": [{"HostPort": str(outer)}]}
+            settings = host.given[InspectedContainer(f"id-{name}")].inspected["HostConfig"]
+            settings |= {"NetworkMode": "default", "PortBindings": bindings}
+    asked: set[tuple[str, int]] = set()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(reports, "_ask", lambda _, role, address, port: asked.add((role, port)) or DaemonAnswer("1.1.1"))
+        site = cluster.adopt().site
+    assert (site.zookeeper.client_port, site.mesos.master.port, site.marathon.http_port) == (12181, 15050, 18280)
+    assert asked == {("zookeeper", 12181), ("mesos_master", 15050), ("mesos_slave", 5051), ("marathon", 18280)}
+
+
+def test_a_stopped_container_is_not_offered_an_installation(cluster: Cluster) -> None:
+    cluster.hosts = {f"node{myid}": in_containers(ip, myid) for myid, ip in enumerate(IPS, start=1)}
+    stop_container(cluster["node2"], "marathon")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(reports, "_ask", lambda *_: cluster.silent.add("down") or cluster.require("down"))
+        result = cluster.adopt()
+    assert (level(result, "marathon", "node2"), cluster.skipped["marathon"]) == (SupportLevel.READ, list(cluster.hosts))
+    assert row(result, "marathon", "node2").started_by == "container marathon, in which it is down"
+
+
+def test_a_host_without_a_package_manager_has_nothing_to_repair(cluster: Cluster) -> None:
+    neither = Unknown("the host has neither rpm nor dpkg")
+    for host in SITE.hosts:
+        model = cluster[host.name]
+        model.platform = HostPlatform("CoreOS 1010.5.0", "", True)
+        model.given |= dict.fromkeys((InstalledPackage, OwningPackage, PackageFiles, ChangedFiles), neither)
+    drop_in = "/etc/systemd/system/docker.service.d/10-mirror.conf"
+    model.write(drop_in, "").unit("docker", 7, drop_ins=(drop_in,))
+    result = cluster.adopt()
+    assert_whole(result)
+    assert [row for row in result.services if row.unasked] == []
+    assert [finding for finding in result.findings if neither.cause in str(finding)] == []
+    assert level(result, "marathon", "node1") is SupportLevel.CHANGE
+    flags = Flags.read(marathon.flag_source(SITE), model.facts())
+    for step in (daemon_steps(SITE)["marathon"], *mesos.install(SITE), marathon.drift(SITE, flags)[0]):
+        change = model.plan(step)
+        assert change is None or not change.is_evaluated, step.label
+
+
+def test_mesos_in_its_build_directory_is_found(cluster: Cluster) -> None:
+    for unit in ("mesos-master", "mesos-slave"):
+        process = cluster["node1"].processes[PIDS[unit]]
+        without_process(cluster["node1"], unit)
+        cluster["node1"].run(process.pid, f"/opt/mesos/build/src/.libs/lt-{unit}", *process.arguments[1:])
+    result = cluster.adopt()
+    assert [row(result, role, "node1").started_by for role in ("mesos_master", "mesos_slave")] == ["no unit"] * 2
+    assert [change for step in mesos.install(SITE) if (change := cluster["node1"].plan(step)) and not change.kept] == []
+
+
+def test_the_table_promises_no_restart_that_the_step_refuses(cluster: Cluster) -> None:
+    host, pid = cluster["node1"], PIDS["marathon"]
+    host.unit("marathon").unit("scheduler", pid)
+    host.processes[pid] = replace(host.processes[pid], cgroups="1:name=systemd:/system.slice/scheduler.service\n")
+    del host.files[f"{SITE.zookeeper.pid_dir}/zookeeper_server.pid"]  # as under supervisord
+    result = cluster.adopt()
+    assert row(result, "marathon", "node1").can == "read and back up (its unit is not marathon.service)"
+    assert row(result, "zookeeper", "node1").can == "read and back up (no unit started it, and no pid file names it)"
+    assert level(result, "zookeeper", "node2") is SupportLevel.INSTALL
+
+
 # one unknown fact
 
 
@@ -397,6 +468,22 @@ def test_a_silent_zookeeper_hides_no_slave(cluster: Cluster) -> None:
     assert row(result, "frameworks").found == "none besides Marathon"
 
 
+def test_a_protected_cluster_is_written_without_its_secrets(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    def ask(site: Site, role: str, address: str, port: int) -> DaemonAnswer:
+        Protection.of_marathon(site)  # raises for a reference that cannot be resolved
+        return cluster.ask(site, role, address, port)
+
+    monkeypatch.delenv("RUNBOOK_MARATHON_CREDENTIALS", raising=False)
+    monkeypatch.setattr(reports, "_ask", ask)
+    edited(cluster, {"all": {"/etc/marathon/conf/http_credentials": "admin:hunter22"}})
+    cluster.silent = {"marathon"}
+    result = cluster.adopt()
+    assert (result.site.marathon.credentials, len(result.site.hosts)) == ("env:RUNBOOK_MARATHON_CREDENTIALS", 3)
+    assert (row(result, "apps").found, result.expressed, "hunter22" in result.text) == ("unknown", False, False)
+    (finding,) = (finding for finding in result.findings if "RUNBOOK_MARATHON_CREDENTIALS" in finding.evidence)
+    assert finding.severity is Severity.PROBLEM
+
+
 def test_a_cluster_that_only_ssh_reaches_is_written(cluster: Cluster) -> None:
     cluster.silent = set(FLAGS)
     result = cluster.adopt()
@@ -495,6 +582,22 @@ def test_a_slave_without_a_known_master_is_in_the_table(cluster: Cluster) -> Non
     assert result.site.hosts[0].roles == ("zookeeper", "docker")
     assert "requires a host with the role mesos_master" in row(result, "mesos_slave", "node1").found
     assert sum("a service is not in the parameters" in text for text in problems(result)) == 6
+
+
+def test_a_lone_slave_without_docker_gets_a_marked_placeholder(cluster: Cluster) -> None:
+    cluster.silent = set(FLAGS)
+    lone = model_of(SITE, SITE.hosts[0].model_copy(update={"roles": ("mesos_slave",)}))
+    lone.given |= without_docker().given
+    del lone.packages[SITE.docker.package]
+    slave = lone.processes[PIDS["mesos-slave"]]
+    lone.processes[slave.pid] = replace(slave, arguments=slave.arguments[:1], variables={})
+    cluster.hosts = {"node1": lone}
+    for path in [path for path in lone.files if "mesos" in path and path.startswith("/etc")]:
+        del lone.files[path]
+    result = cluster.adopt()
+    assert ([host.roles for host in result.site.hosts], result.expressed) == ([("docker",)], False)
+    assert "only a placeholder" in result.text
+    assert "not in the parameters" in row(result, "mesos_slave", "node1").found
 
 
 def test_a_second_registry_is_in_the_table(cluster: Cluster) -> None:
