@@ -242,7 +242,7 @@ class HostSurvey:
         )
         resolved = part("name and addresses", partial(MachineReport.read, names=survey.names), survey.machine)
         is_known = not (survey.containers.problem or survey.problems)
-        down = part("stopped containers", partial(survey._down, site), {}) if is_known else {}
+        down = part("stopped containers", partial(survey._down, site), dict[Role, str]()) if is_known else {}
         return replace(survey, machine=resolved, down=down)
 
     def _down(self, site: Site, host: HostFacts) -> dict[Role, str]:

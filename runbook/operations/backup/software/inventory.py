@@ -153,9 +153,8 @@ def _of_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
         for key, builds in roots.items()
         if builds
     }
-    units = {site.mesos.package: MESOS, site.marathon.package: MARATHON, site.docker.package: DOCKER}
     for name in (name for name in names if name not in needs):
-        if daemon := unpackaged(facts, units[name]):
+        if daemon := unpackaged(facts, _units(site)[name]):
             support, _ = daemon
             unsavable[f"package {name}"] = f"package {name}: {support.cause}"
         else:
@@ -170,12 +169,20 @@ def _without_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoft
         try:
             docker = installed_docker(facts, name) if name == site.docker.package else None
             package = " ".join(docker or (name, installed_as(facts, name, None))).strip()
+            daemons = (in_container(facts, unit) for unit in _units(site)[name] if unit not in DOCKER)
+            if package == name and (daemon := next(filter(None, daemons), None)):
+                unsavable[f"package {name}"] = f"package {name}: it runs in the container {daemon.container.name}"
+                continue
         except FactUnknown:
             package = name
         unsavable[f"package {name}"] = f"package {package}: only RPM packages are saved"
     if _needs_java(host, facts):
         unsavable["Java"] = "Java: only RPM packages are saved"
     return HostSoftware({}, unsavable=unsavable)
+
+
+def _units(site: Site) -> dict[str, tuple[str, ...]]:
+    return {site.mesos.package: MESOS, site.marathon.package: MARATHON, site.docker.package: DOCKER}
 
 
 def _needs_java(host: HostParameters, facts: HostFacts) -> bool:

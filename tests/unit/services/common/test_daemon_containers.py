@@ -20,10 +20,11 @@ from runbook.facts.containers import InspectedContainer
 from runbook.facts.disks import Disk
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import LogEnd, LogLines
-from runbook.facts.system import BOOT_ID
+from runbook.facts.system import BOOT_ID, HostPlatform
 from runbook.findings import Severity
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
+from runbook.operations.backup.software.inventory import HostSoftware
 from runbook.operations.backup.start_files import start_files
 from runbook.operations.backup.znodes.part import MarathonZnodes
 from runbook.operations.cluster_check import containers as container_checks
@@ -375,3 +376,9 @@ def test_a_backup_without_the_settings_of_a_container_is_not_whole(
     assert (health.is_whole, "containers of node1" in health.holds) == (not cause, not cause)
     assert cause in health.lacks.get("containers of node1", "")
     assert summary["hosts"] == ["node1"]
+
+
+def test_a_backup_on_ubuntu_names_the_container_and_not_a_package_of_dpkg() -> None:
+    host = replace(running("marathon"), platform=HostPlatform("Ubuntu 16.04", "dpkg"))
+    software = HostSoftware.read(SITE, NODE1.model_copy(update={"roles": ("marathon",)}), host.facts())
+    assert software.unsavable == {"package marathon": "package marathon: it runs in the container box"}
