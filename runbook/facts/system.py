@@ -239,12 +239,16 @@ class LoadableModule(SingleFact[bool]):
 
 @dataclass(frozen=True)
 class HelpText(SingleFact[str]):
-    """The text that an installed program prints for `--help`, whatever its exit status."""
+    """The text that an installed program prints for `--help`, whatever its exit status.
+
+    `option` precedes `--help`, and must be no secret. Mesos loads it first, and prints why it cannot.
+    """
 
     name: str
+    option: str = ""
 
     program = "a daemon for its flags"
-    script = 'command -v "$1" >/dev/null || { echo none; exit; }\nexec "$1" --help 2>&1'
+    script = 'command -v "$1" >/dev/null || { echo none; exit; }\nexec "$1" ${2:+"$2"} --help 2>&1'
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> str | Missing | Unknown:

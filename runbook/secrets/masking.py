@@ -36,7 +36,13 @@ SECRET_WORDS = (
 )
 """Parts of the names of options and variables whose values are secrets. Case is ignored, and `_` is optional."""
 
-_WORD = "|".join(SECRET_WORDS).replace("_", "[_-]?")
+_TOKEN = r"(?!(?<=launch_)(?:tokens|token_refresh_interval)\b)token"  # two numbers among Marathon's flags
+_WORD = "|".join(SECRET_WORDS).replace("_", "[_-]?").replace("token", _TOKEN)
+
+
+def names_secret(name: str) -> bool:
+    """Return whether an option or variable with this name holds a secret."""
+    return re.search(_WORD, name, re.IGNORECASE) is not None
 
 
 def mask(text: str) -> str:
@@ -164,7 +170,7 @@ _DOCKER_OPTION = r"""(?-i: -e[A-Z][A-Z0-9_]*= | (?: -[acehlmpuvw] | -[ditP]+ | -
     | shm-size|sysctl|tmpfs|tty|ulimit|user|userns|uts|workdir
     | (?:blkio|cap|cgroup|cpu|cpus|cpuset|device|dns|health|label|log|memory|oom|publish|stop|volumes?)(?:-[a-z-]+)?
     )) (?![^\s=]) )"""
-_PROSE = "passw|passphrase|secret|credential|token|private[_-]?key"
+_PROSE = f"passw|passphrase|secret|credential|{_TOKEN}|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
 _NO_VALUE = (
     r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|files?"

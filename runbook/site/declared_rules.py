@@ -69,10 +69,12 @@ _FLAG_AS_VARIABLE = {
     "marathon": r"MARATHON_(?:CMD_)?(\w+)",
 }
 
-_ZOOKEEPER_NUMBERS = (
-    "maxClientCnxns m??SessionTimeout autopurge.* electionAlg *Port clientPortListenBacklog snapCount preAllocSize "
-    "globalOutstandingLimit cnxTimeout"
-)
+_NUMBERS = {
+    "zookeeper": "maxClientCnxns m??SessionTimeout autopurge.* electionAlg *Port clientPortListenBacklog snapCount "
+    "preAllocSize globalOutstandingLimit cnxTimeout",
+    "marathon": "*_timeout *_interval *_delay *_duration *_ms *_port local_port_* max_* *_max_* launch_tokens",
+}
+"""The settings that are whole numbers. Mesos is asked on the hosts."""
 _YES_OR_NO = ("forceSync", "leaderServes", "skipACL")
 """The switches of ZooKeeper that do not understand true and false."""
 
@@ -162,11 +164,12 @@ def _has_secret(role: DaemonRole, name: str, value: Any) -> bool:
 def _wrong_text(role: DaemonRole, name: str, value: str) -> Refusal | None:
     if not value or value != value.strip() or "\n" in value:
         return "the value is empty, or has stray blanks", "write one line; true turns a switch on, null removes it"
+    digits = 9 if role == "zookeeper" else 18  # Java's int and long
+    if _is_among(name, _NUMBERS.get(role, "")) and not re.fullmatch(rf"-?[0-9]{{1,{digits}}}", value):
+        return "expected a whole number", "write decimal digits, without a unit"
     if role == "zookeeper":
         if not value.isascii() or "\\" in value:
             return "zoo.cfg would alter this value", "use ASCII without backslashes"
-        if _is_among(name, _ZOOKEEPER_NUMBERS) and not re.fullmatch(r"-?\d{1,9}", value):
-            return "expected a whole number", "write decimal digits, without a unit"
         if name in _YES_OR_NO:
             return None if value in ("yes", "no") else ("ZooKeeper ignores this value", "write yes or no")
     switch = as_switch(value)

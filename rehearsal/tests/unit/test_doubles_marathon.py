@@ -407,3 +407,9 @@ def test_variables_become_flags_and_environment(start: Start) -> None:
         *("--zk", "zk://a:2181/marathon", "--master", "zk://a:2181/mesos"),
         "LIBPROCESS_IP=198.51.100.11",
     ]
+
+
+def test_http_can_only_be_turned_off() -> None:
+    assert "disable_http" in Flags(["--master", "local", "--disable_http"], {}).switches
+    with pytest.raises(SystemExit):
+        Flags(["--master", "local", "--http"], {})

@@ -416,7 +416,7 @@ class HostRun:
                 run.change = run.plan(NOTHING if self.mode is Mode.VERIFY else frozenset(pending))
             except StepFailed as failure:
                 if altered_by is None:
-                    self._end(Status.FAILED, failure, run)
+                    self._refuse(run, failure, frozenset(pending))
                     break
                 run.change, error = None, failure  # the pending change may remove the cause
             if run.pending and run.pending.chosen:
@@ -430,6 +430,14 @@ class HostRun:
         if self.mode is Mode.APPLY and not self.changes:
             for run in self._wave:
                 self._accept(run)
+
+    def _refuse(self, run: _StepRun, error: StepFailed, pending: frozenset[str]) -> None:
+        """Fail a step that cannot be planned. The steps before it still run, unless a later one `withholds` a path."""
+        is_withheld = any(pending & later.step.withholds for later in self._left if later.index >= run.index)
+        self._end(Status.FAILED, error, run)
+        if is_withheld and self.mode is Mode.APPLY:
+            self.skip(f"not changed, because '{run.step.label}' is refused")
+            self._wave = []
 
     def _predict(self, run: _StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
         """Set the result of a step in plan or verify mode."""

@@ -125,6 +125,11 @@ class Step(ABC):
         return frozenset()
 
     @property
+    def withholds(self) -> frozenset[str]:
+        """The paths that earlier steps of the same wave must not change if this step is refused or skipped."""
+        return frozenset()
+
+    @property
     def reads(self) -> frozenset[str]:
         """The paths that determine the plan. If a pending change touches one, the step is probed again afterwards."""
         return frozenset()

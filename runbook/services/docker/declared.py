@@ -23,6 +23,7 @@ from runbook.services.common.daemon.costs import with_costs
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.docker.restart import QUERY, DockerRestart
 from runbook.services.docker.settings import DaemonSettings, key_of
+from runbook.site.declared_rules import refused_pairs
 from runbook.site.errors import did_you_mean
 from runbook.steps.json_file import JsonMembers
 
@@ -69,6 +70,11 @@ class DeclaredDockerSettings(JsonMembers):
         _require_keys(host, [key for key in changed if key in desired])
         docker = DockerRestart.of(host, self.declared)
         docker.require_file_decides([key for key in changed if key in desired])
+        options = {key: value for key in ("bip", "bridge") if (value := docker.next_value(f"--{key}"))}
+        for pair in refused_pairs("docker", options | desired):
+            if not set(pair).isdisjoint(changed):
+                message = f"Docker would have both {' and '.join(pair)}, and does not start with these values"
+                raise StepFailed(message, "remove one of them; null removes a key from daemon.json")
         if docker.launch.process is not None:
             docker.guarded(Change("restart", actions=("restart",)))
         elif not host.value(DirectoryEntries(current.root)):  # it has never run

@@ -17,10 +17,10 @@ from runbook.facts.files import FileText, FileTree
 from runbook.hashing import sha256
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import mask_arguments
+from runbook.secrets.masking import names_secret
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flag_source import is_variable
-from runbook.services.common.daemon.hiding import is_secret
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.daemon.writing import declared_settings
 from runbook.services.common.daemon.znodes import MESOS
@@ -119,7 +119,7 @@ def _reported(site: Site, host: HostParameters, program: str) -> dict[str, str]:
     return {
         name: setting.value
         for name, setting in declared_settings(flag_source(program, site), site, host).items()
-        if setting and not (is_variable(name) or is_secret(name) or setting.value.startswith("file://"))
+        if setting and not (is_variable(name) or names_secret(name) or setting.value.startswith("file://"))
     }
 
 

@@ -191,9 +191,13 @@ class Quorum(File):
 
 @dataclass(frozen=True)
 class MasterService(ConfiguredDaemon):
-    """The daemon of a master. A restart that changes its quorum to `quorum` needs the gate `change-quorum`."""
+    """The daemon of a master. A restart that changes its quorum to `quorum` needs the gate `change-quorum`.
+
+    It may change its directory to `work_dir` if that has a replica.
+    """
 
     quorum: int = field(kw_only=True)
+    work_dir: str = field(default="", kw_only=True)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         flags, step = Flags.read(self.flags, host_of(state)), self
@@ -201,6 +205,9 @@ class MasterService(ConfiguredDaemon):
         # The guard refuses any other change of the quorum.
         if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
             step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
+        is_moved = flags.running_value("work_dir") not in (None, self.work_dir)
+        if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host_of(state), self.work_dir):
+            step = replace(step, flags=replace(self.flags, judged=self.flags.judged | {"work_dir"}))
         return super(MasterService, step).plan(state, pending)
 
 
@@ -297,7 +304,9 @@ def master_service(
     first). `edits`: what earlier steps write.
     """
     host = host or site.having("mesos_master")[0]
-    step = daemon(site, MASTER, host, edits, partial(MasterService, quorum=site.quorum))
+    step = daemon(
+        site, MASTER, host, edits, partial(MasterService, quorum=site.quorum, work_dir=site.mesos.master.work_dir)
+    )
     guard = UpgradeOrder(
         site, "mesos_master", hosts, MasterGuard(site, partial(master_settings, site), hosts, leaderless)
     )

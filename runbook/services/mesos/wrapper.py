@@ -95,10 +95,20 @@ class MesosWrapper(FlagSource):
     def switch(self, option: str) -> tuple[str, str]:
         return option.removeprefix("no-"), "false" if option.startswith("no-") else "true"
 
-    def switches(self, host: HostFacts, launch: Launch) -> Mapping[str, bool] | None:
+    def _program(self, launch: Launch) -> str:
         start = launch.next_start
         is_named = start and launch.unit_files and re.fullmatch(rf"/.*/(?:{self.names})", start.arguments[0])
-        usage = host.value(HelpText(start.arguments[0] if start and is_named else self.unit))
+        return start.arguments[0] if start and is_named else self.unit
+
+    def objection(self, host: HostFacts, launch: Launch, name: str, value: str) -> str:
+        if value.startswith(("file://", "/")):  # Mesos would quote the file, which may hold a secret
+            return ""
+        usage = host.value(HelpText(self._program(launch), f"--{name}={value}")) or ""
+        failure = re.search(r"Failed to load flag '\w+': (.+)", usage)
+        return failure[1] if failure else ""
+
+    def switches(self, host: HostFacts, launch: Launch) -> Mapping[str, bool] | None:
+        usage = host.value(HelpText(self._program(launch)))
         if usage is None:
             return None
         return {switch or name: bool(switch) for switch, name in re.findall(r"--\[no-\](\w+)|--(\w+)=VALUE", usage)}
@@ -106,8 +116,8 @@ class MesosWrapper(FlagSource):
     def same(self, name: str, value: str, other: str) -> bool:
         return same_value(name, value, other)
 
-    def excluding(self, name: str) -> Sequence[str]:
-        return [*super().excluding(name), *spellings_of(name)[1:]]
+    def spellings(self, name: str) -> Sequence[str]:
+        return spellings_of(name)
 
 
 def spellings_of(name: str) -> list[str]:

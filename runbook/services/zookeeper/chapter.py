@@ -31,6 +31,7 @@ from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, w
 from runbook.services.zookeeper.member import entries, newest_first
 from runbook.services.zookeeper.report import MemberReport
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
+from runbook.services.zookeeper.settings import DeclaredKeys
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters
 from runbook.views.tables import Table
@@ -85,8 +86,13 @@ class ZooKeeper(Chapter):
 
     @section("2.2.2", "List of members")
     def server_lines(self) -> ApplyResult:
-        """Write the settings and the member list to zoo.cfg, so that the ZooKeeper servers form an ensemble."""
-        return self._members.apply(lambda host: settings(self.site, host), name="zoo.cfg")
+        """Write the settings and the member list to zoo.cfg, so that the ZooKeeper servers form an ensemble.
+
+        A running member gets `zookeeper.settings` only with its restart (1.2): a value with which ZooKeeper does not
+        start must not reach the files of a quorum.
+        """
+        defers = self.mode is not Mode.VERIFY
+        return self._members.apply(lambda host: settings(self.site, host, defers=defers), name="zoo.cfg")
 
     @section("2.2.2 foreign", "Foreign settings")
     def foreign_settings(self) -> Findings:
@@ -151,6 +157,9 @@ class ZooKeeper(Chapter):
                 member = running_members(self.site, self._members.only(host.name)).get(host.name)
             if member is not None and member.problem:  # its process could not be compared with its files
                 return [RefusedSettings("zookeeper", member.problem, "repair that on the host, then run this again")]
+            declared = DeclaredKeys(self.site, self.site.declared(host, "zookeeper"))
+            if self.mode is Mode.APPLY and member is not None and declared.changed(member.config):
+                planned = settings(self.site, host)
             differences = member.settings(self.site, host) if member else None
             return [*planned, *with_unit(self.site, service(self.site, differences, hosts=self._members))]
 

@@ -86,19 +86,25 @@ class DeclaredKeys:
         values = {**config.values, **self.values}
         return ZooCfg("".join(f"{key}={value}\n" for key, value in values.items() if value is not None))
 
+    def changed(self, config: ZooCfg) -> dict[str, str | None]:
+        """Return those that a zoo.cfg does not have yet."""
+        return {key: value for key, value in self.values.items() if config.values.get(key) != value}
+
     def judged(self, edit: Change | None, config: ZooCfg, host: HostFacts) -> Change | None:
         """Return the edit of a zoo.cfg behind the gates of the restart that will follow.
 
         They are asked here, because any start activates the file. Raises StepFailed for a key that the member does not
         read, or with which it would lose its data.
         """
-        changed = {key: value for key, value in self.values.items() if config.values.get(key) != value}
+        changed = self.changed(config)
         for key in (key for key, value in self.values.items() if value is not None):
             if versions_with(key) is None:
                 hint = did_you_mean(key, " ".join(_KEYS.values()).split()) or "remove it from `settings`"
                 raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
         if edit is None or not changed:
             return edit
+        if changed.keys() & {"minSessionTimeout", "maxSessionTimeout"}:
+            _require_session_range(self.applied_to(config))
         member = HostMember(self.site, host)
         has_run = member.process is not None or is_directory(host, f"{member.data_dir}/version-2")
         self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
@@ -126,3 +132,11 @@ class DeclaredKeys:
             if not version and has_run:
                 message = f"{key} needs ZooKeeper {versions}, and no jar in {zookeeper.home} shows the version"
                 raise StepFailed(message, "set zookeeper.version")
+
+
+def _require_session_range(config: ZooCfg) -> None:
+    """Raise StepFailed for a minimum above the maximum. ZooKeeper 3.4 takes a missing maximum for -1 here."""
+    least, most = (config.values.get(key, "-1") for key in ("minSessionTimeout", "maxSessionTimeout"))
+    if least.isdecimal() and not (most.isdecimal() and int(least) <= int(most)):
+        message = f"minSessionTimeout={least} needs a maxSessionTimeout that is not smaller"
+        raise StepFailed(message, "declare both in `settings`")

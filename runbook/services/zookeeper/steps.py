@@ -113,6 +113,8 @@ class Settings(EditedFile):
     machine: MachineReport | None = field(default=None, kw_only=True, repr=False, compare=False)
     declared: DeclaredKeys | None = field(default=None, kw_only=True)
     """The `settings` of the parameters. Those that have a value are among `values`."""
+    defers: bool = field(default=False, kw_only=True)
+    """Only judge the `declared` settings of a running member. They are written with its restart."""
 
     @property
     def label(self) -> str:
@@ -139,7 +141,13 @@ class Settings(EditedFile):
         elif config.groups:
             self._check_groups(config)
         edit = super(Settings, step).plan(state, pending)
-        return self.declared.judged(edit, config, host) if self.declared else edit
+        if self.declared is None:
+            return edit
+        edit = self.declared.judged(edit, config, host)
+        if self.defers and HostMember(self.declared.site, host).process is not None:
+            own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
+            return super(Settings, replace(step, values=own, declared=None)).plan(state, pending)
+        return edit
 
     def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:
         """Return a set with the current value of dataDir if it can stay, or an empty set if it must be rewritten.
@@ -290,10 +298,13 @@ class MemberPaths(SafePaths):
         return process.functions(self.site) + owner + super().script(replace(change, actions=others))
 
 
-def settings(site: Site, host: HostParameters | None = None, former: HostParameters | None = None) -> tuple[Step, ...]:
+def settings(
+    site: Site, host: HostParameters | None = None, former: HostParameters | None = None, *, defers: bool = False
+) -> tuple[Step, ...]:
     """Return the steps for zoo.cfg (2.2.2) and for the permissions of the files that ZooKeeper reads.
 
     `peerType` and the `settings` of one member need `host`. `former` is a member that has left.
+    `defers`: as in `Settings`.
     """
     zookeeper = site.zookeeper
     values = {
@@ -317,6 +328,7 @@ def settings(site: Site, host: HostParameters | None = None, former: HostParamet
             former=f"server.{former.myid}" if former else "",
             admin_server=AdminServer.of(site, host) if host else None,
             declared=DeclaredKeys(site, declared) if declared else None,
+            defers=defers,
         ),
         # the user `zookeeper` is that of Hadoop's distribution
         MemberPaths(

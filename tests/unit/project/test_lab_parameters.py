@@ -57,8 +57,7 @@ def test_the_product_knows_every_flag_of_the_marathon_double(directory: LabDirec
     programs = {"help", "version"}  # flags that only print something
     packaging = flag_source(load(directory, 3))
     flags = packaging.options | replace(packaging, version=(1, 4, 13)).options
-    switches = {"disable_http" if name == "http" else name for name in SWITCHES}  # the real --help has no --http
-    assert (VALUES.keys() | switches) - programs - flags == set()
+    assert (VALUES.keys() | SWITCHES) - programs - flags == set()
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 20])

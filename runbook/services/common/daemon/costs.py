@@ -220,9 +220,7 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
         "framework_name": "marathon",
         "failover_timeout": "604800",
         "checkpoint": "true",
-        "disable_checkpoint": "false",
         "ha": "true",
-        "disable_ha": "false",
     },
     "docker": {},
 }
@@ -232,8 +230,6 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
 def row_of(role: DaemonRole, name: str) -> CostRow | None:
     """Return the row of a setting; None if the table does not have it."""
     listed = _listed_name(role, name)
-    if role == "marathon":  # --disable_ha is the other position of the switch --ha
-        listed = listed.removeprefix("disable_")
     return next((row for row in COSTS[role] if any(fnmatchcase(listed, known) for known in row.names.split())), None)
 
 

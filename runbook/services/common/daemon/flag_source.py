@@ -153,13 +153,22 @@ class FlagSource(Packaging):
     def as_variable(self, name: str, value: str | None, path: str, like: str = "") -> Edit:
         """Return the edit that sets a flag or variable in a file of variables. `like`: the variable that has it now."""
 
+    def objection(self, host: HostFacts, launch: Launch, name: str, value: str) -> str:
+        """Return why the program cannot load the value of a flag; empty if it can, or cannot be asked."""
+        return ""
+
+    def spellings(self, name: str) -> Sequence[str]:
+        """Return the names that the program has for a flag, beginning with this one."""
+        return [name]
+
     def same(self, name: str, value: str, other: str) -> bool:
         """Return whether the program treats two values of a setting as equal."""
         return value.split() == other.split()
 
     def excluding(self, name: str) -> Sequence[str]:
         """Return the flags beside which the program does not start with this one."""
-        return [other for pair in self.exclusive if name in pair for other in pair if other != name]
+        others = [other for pair in self.exclusive if name in pair for other in pair if other != name]
+        return [*others, *self.spellings(name)[1:]]
 
     def direct_prefix(self, program: str) -> str | None:
         """Return the prefix of the variables that `program` reads as flags without the start script, if it does."""

@@ -21,12 +21,13 @@ from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.hosts import Hosts
+from runbook.secrets.masking import names_secret
 from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.flag_source import ZK_FILE as ZK_FILE
 from runbook.services.common.daemon.flag_source import ConfiguredFlag as ConfiguredFlag
 from runbook.services.common.daemon.flag_source import Edit, is_variable
 from runbook.services.common.daemon.flag_source import FlagSource as FlagSource
-from runbook.services.common.daemon.hiding import is_secret, shown
+from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
 from runbook.services.common.daemon.start_script import UNKNOWN
@@ -202,14 +203,20 @@ class Flags:
 
     def changes(self, edits: Iterable[Edit]) -> list[SettingChange]:
         """Return what a start after these edits changes. A daemon that has never run has nothing to change."""
-        has_run = self.running or (self.is_enabled and self.source.znodes.keys() <= self.upcoming.keys())
         before, after = self.running or self.upcoming, self.after(edits).upcoming
         changes = []
-        for name in dict.fromkeys((*after, *before)) if has_run else ():
+        for name in dict.fromkeys((*after, *before)) if self._has_run else ():
             old, new = before.get(name), after.get(name)
             if not (old and new and self.source.same(name, old.value, new.value)):
                 changes.append(SettingChange(name, old, new))
         return changes
+
+    @property
+    def _has_run(self) -> bool:
+        """Whether the daemon runs, or was set up to. A master gets its own flags in sections before its first start."""
+        is_named = "hostname" in self.upcoming and self.source.role != "mesos_master"
+        is_set_up = (self.is_enabled or is_named) and self.source.znodes.keys() <= self.upcoming.keys()
+        return bool(self.running) or is_set_up
 
     # single values
 
@@ -347,7 +354,7 @@ class Flags:
             is_setting = name in (known or ()) if flag.is_flag else is_variable_setting
             text = self.launch.files.get(flag.path, "")
             is_computed = not flag.is_known or re.search(rf"(?m)^[^#\n]*\b{flag.variable or name}[= ].*[$`]", text)
-            is_plain = not (is_computed or is_secret(name) or why_refused(self.source.role, name, flag.value))
+            is_plain = not (is_computed or names_secret(name) or why_refused(self.source.role, name, flag.value))
             if is_setting and is_plain and name not in self.source.own and self.in_force(flag) is not False:
                 values[name] = flag.value
         return values

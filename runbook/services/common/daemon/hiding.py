@@ -6,22 +6,16 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from runbook.hashing import sha256
-from runbook.secrets import MASK, SECRET_WORDS, mask_arguments
+from runbook.secrets import MASK, mask_arguments
+from runbook.secrets.masking import names_secret
 from runbook.services.common.daemon.start_script import UNKNOWN
-
-_SECRET = re.compile("|".join(word.replace("_", "[-_]?") for word in SECRET_WORDS), re.IGNORECASE)
-
-
-def is_secret(name: str) -> bool:
-    """Return whether a flag or variable with this name holds a secret."""
-    return _SECRET.search(name) is not None
 
 
 def hidden(name: str, value: str) -> str:
     """Return a value on one line, or its hash if `name` is that of a secret."""
     if UNKNOWN in value:
         return UNKNOWN
-    if is_secret(name) and not re.fullmatch("secret:[0-9a-f]{64}", value):
+    if names_secret(name) and not re.fullmatch("secret:[0-9a-f]{64}", value):
         return f"secret:{sha256(value.encode())}"
     return value.replace("\n", " ")
 

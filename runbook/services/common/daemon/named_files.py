@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts
 from runbook.facts.files import DirectoryEntries, FileText, HostFile
-from runbook.services.common.daemon.hiding import is_secret
+from runbook.secrets.masking import names_secret
 from runbook.services.common.daemon.unit_file import included
 
 _LARGEST = 65536
@@ -50,7 +50,7 @@ class NamedFiles:
             path
             for place, text in texts.items()
             for name, path in _FILE_VALUE.findall(text)
-            if not is_secret(name) and not is_secret(place.rpartition("/")[2])
+            if not names_secret(name) and not names_secret(place.rpartition("/")[2])
         ]
         self._read(dict.fromkeys(paths, False))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from runbook.services.common.daemon.hiding import shown
+from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.start_script import UNKNOWN
 
 
@@ -44,5 +44,10 @@ class SettingChange:
     after: Setting | None
 
     def __str__(self) -> str:
-        before, after = (shown(setting.value) if setting else "(not set)" for setting in (self.before, self.after))
-        return f"{self.name}: {before} -> {after}"
+        return f"{self.name}: {self._masked(self.before)} -> {self._masked(self.after)}"
+
+    def _masked(self, setting: Setting | None) -> str:
+        if setting is None:
+            return "(not set)"
+        value = shown(hidden(self.name, setting.value))
+        return shown(f"{self.name}={value}").partition("=")[2]  # the name may tell that JSON is an environment

@@ -182,6 +182,11 @@ class ConfiguredDaemon(PackagedDaemon):
         return (*super().needed_facts, *self.flags.needed_facts)
 
     @property
+    def withholds(self) -> frozenset[str]:
+        # The gates of declared settings are those of this step. Without it, a crash would activate them unasked.
+        return frozenset(edit.path for edit in self.edits if edit.name in self.declared)
+
+    @property
     def _named(self) -> frozenset[str]:
         return self.allowed.union(self.declared)
 
@@ -222,7 +227,8 @@ class ConfiguredDaemon(PackagedDaemon):
         consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
         change = activating(change, waiting, consequence)
         managed = frozenset(self.declared) | (self.flags.own if flags.uses_script else frozenset())
-        needed = (flag for name, flag in flags.running.items() if name in self.flags.judged - managed)
+        needed = (flag for name, flag in flags.running.items() if name in self.flags.own - managed)
+        needed = (flag for flag in needed if flags.holds_state(flag.name))
         if missing := [flag.masked_option for flag in needed if flags.next_value(flag.name) is None]:
             place = flags.launch.next_start.place if flags.launch.next_start else "its unit"
             message = f"a restart of {self.name} would lose {', '.join(missing)}"

@@ -82,6 +82,8 @@ def declared_settings(source: FlagSource, site: Site, host: HostParameters) -> d
         name, position = source.switch(key)
         if position == "false" and value in ("true", "false"):  # `disable_ha: true` is `ha: false`
             value = "false" if value == "true" else "true"
+        for other in source.spellings(name) if value is None else ():
+            declared.setdefault(other, None)
         declared[name] = None if value is None else Setting(value, f"{DECLARED_IN[source.role][0]}.{key}")
     return declared
 
@@ -132,7 +134,7 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
     read = [host for host in hosts.selected() if host.name in daemons and not daemons[host.name].launch.problem]
     seen = {host.name: seen_from(hosts.site, host, daemons[host.name]) for host in read}
     if declaring := [name for name, flags in seen.items() if flags.declared]:
-        answers = hosts.only(*declaring).examine(lambda facts: _refusal_of_declared(facts, seen[facts.name]))
+        answers = hosts.only(*declaring).examine(lambda facts: _refusal_of_declared(facts, seen))
         for name, answer in answers.items():
             if answer is not None:
                 message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
@@ -141,8 +143,9 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
     return {name: moved for name, flags in daemons.items() if moved and flags.launch.process is None}
 
 
-def _refusal_of_declared(host: HostFacts, flags: Flags) -> tuple[str, str | None] | None:
+def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple[str, str | None] | None:
     """Return the message and the hint if the declared settings cannot be put in force on a host."""
+    flags = daemons[host.name]
     try:
         new = {
             name: setting
@@ -153,12 +156,24 @@ def _refusal_of_declared(host: HostFacts, flags: Flags) -> tuple[str, str | None
         for name, setting in new.items():
             if known is not None:
                 _require_flag(name, setting, known, flags.source.unit)
-        edits_for(flags.declared, flags)
+                if not known[name] and (cause := flags.source.objection(host, flags.launch, name, setting.value)):
+                    return f"{setting.origin}: {flags.source.unit} would not start: {cause}", "correct the value"
+        edits = edits_for(flags.declared, flags)
+        if not flags.running and flags.source.role != "mesos_slave":
+            _require_identity_of_others(edits, flags, daemons)
         if known is None and flags.launch.process:
             return f"could not ask {flags.source.unit} for its flags: it is not on the PATH", "link it to /usr/sbin"
     except StepFailed as error:
         return error.message, error.hint
     return None
+
+
+def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Mapping[str, Flags]) -> None:
+    """Judge a new or stopped daemon by those that run: it joins their election, and shares their state."""
+    names = {edit.name for edit in edits if flags.holds_state(edit.name)}
+    for other in (other for other in daemons.values() if other.running):
+        changes = other.changes(edits)
+        with_costs(Change(""), flags.source.role, (change for change in changes if change.name in names))
 
 
 def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: str) -> None:

@@ -9,6 +9,7 @@ import pytest
 from runbook.errors import StepFailed
 from runbook.facts.options import parse_flags, parse_options
 from runbook.remote.engine.step import Change
+from runbook.secrets import mask
 from runbook.services.common.daemon.costs import COSTS, Cost, with_costs
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.common.daemon.zk_url import ZkUrl
@@ -52,10 +53,31 @@ def test_the_gate_shows_both_values() -> None:
 
 
 @pytest.mark.parametrize(
+    ("role", "name", "before"),
+    [
+        ("zookeeper", "ssl.keyStore.password", "my hunter22"),
+        ("mesos_slave", "executor_environment_variables", '{"DATABASE": "hunter22"}'),
+    ],
+)
+def test_the_gate_shows_no_secret(role: DaemonRole, name: str, before: str) -> None:
+    consequence = judged(role, name, before, None).consequence
+    assert ("hunter22" in consequence, "***" in consequence) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [("launch_tokens", "50"), ("launch_token_refresh_interval", "50"), ("launch_token", "***"), ("tokens", "***")],
+)
+def test_marathons_launch_tokens_are_no_secret(name: str, shown: str) -> None:
+    assert str(SettingChange(name, None, Setting("50", "/etc/a"))) == f"{name}: (not set) -> {shown}"
+    assert mask(f"--{name} 50") == f"--{name} {shown}"
+
+
+@pytest.mark.parametrize(
     ("role", "name", "after"),
     [
         ("marathon", "framework_name", "other"),
-        ("marathon", "disable_checkpoint", "true"),
+        ("marathon", "checkpoint", "false"),
         ("mesos_master", "registry", "in_memory"),
         ("mesos_slave", "default_role", "web"),
         ("zookeeper", "dataLogDir", "/ssd"),

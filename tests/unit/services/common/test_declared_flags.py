@@ -5,32 +5,35 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 import daemon_settings
 import pytest
+from fleet import Fleet
 from mesos_site import site
 from model_daemons import install_marathon, install_mesos, start, write_unit
 from model_host import ModelHost, on_models
 from model_mesos import MesosHost
 
-from runbook.errors import StepFailed
+from runbook.errors import ApplyFailed, ParameterError, StepFailed
 from runbook.facts.system import HelpText
 from runbook.facts.units import SystemdVersion
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
+from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
-from runbook.services.common.daemon.writing import edits_for, refusals, seen_from, write
+from runbook.services.common.daemon.writing import RefusedSettings, edits_for, refusals, seen_from, write
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.checks import other_settings
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_differences, master_flags
 from runbook.services.mesos.forecast import forecast_host
 from runbook.site import Site
-from runbook.steps import Absent, Directory
+from runbook.steps import Absent, Directory, File
 
 URL = site().mesos_zk
 URLS = {"master": URL, "zk": site().marathon_zk}
@@ -279,6 +282,35 @@ def test_a_restart_does_not_activate_the_work_dir_of_somebody_else() -> None:
         host.write("/etc/mesos-master/work_dir", "/b\n").plan(mesos.master_service(site()))
 
 
+def test_a_master_may_move_to_the_work_dir_of_the_parameters_if_that_has_a_replica() -> None:
+    desired = site().mesos.master.work_dir
+    host = start(install_mesos(ModelHost(), MASTER, {"quorum": "2", "work_dir": "/a"}, {"ZK": URL}), MASTER)
+    host.write("/etc/mesos-master/work_dir", f"{desired}\n")
+    with pytest.raises(StepFailed, match=r"work_dir: /a -> .* is refused"):
+        host.plan(mesos.master_service(site()))
+    assert host.mkdir(f"{desired}/replicated_log").plan(mesos.master_service(site())).actions == ("restart",)
+
+
+def test_a_disabled_marathon_keeps_its_identity() -> None:
+    host = install_marathon(ModelHost(), URLS | {"hostname": "a"}).unit("marathon", enablement="disabled")
+    with pytest.raises(StepFailed, match=r"mesos_role: .* is refused"):
+        applied("marathon", host, {"mesos_role": "web"})
+
+
+def test_null_removes_a_flag_under_both_its_names() -> None:
+    host = install_mesos(ModelHost(), MASTER, {"slave_ping_timeout": "1mins"})
+    assert applied(MASTER, host, {"agent_ping_timeout": None}) == {"/etc/mesos-master/slave_ping_timeout": None}
+
+
+def test_no_declared_flag_is_written_if_its_restart_is_refused(fleet: Fleet, tmp_path: Path) -> None:
+    parameters, flag = declaring(MASTER, {"roles": "web"}), tmp_path / "roles"
+    daemon = mesos.master_service(parameters, edits=[Edit("roles", "web", str(flag))])
+    refused = [File(str(flag), "web\n"), RefusedSettings(MASTER, "it would not start", "repair it"), daemon]
+    with fleet.hosts(Mode.APPLY) as hosts, pytest.raises(ApplyFailed, match="it would not start"):
+        hosts.only("node1").apply(refused)
+    assert not flag.exists()
+
+
 @pytest.mark.parametrize("declared", [{"default_role": "web"}, {"domain": '{"fault_domain": {}}'}])
 def test_a_flag_of_the_registration_needs_a_reset(declared: dict[str, object]) -> None:
     parameters, host = declaring(SLAVE, declared), MesosHost()
@@ -316,6 +348,46 @@ def test_what_one_host_refuses_stops_all(
     refused = refusals(hosts, Flags.ask(daemon_settings.source_of(hosts.site, unit), hosts), {})
     assert refused.keys() == {"node1", "node2", "node3"}
     assert message in refused["node1"].message
+
+
+def refused_on(patch: pytest.MonkeyPatch, parameters: Site, unit: str, models: Callable[[str], ModelHost]) -> str:
+    on_models(patch, models)
+    hosts = Hosts.of(parameters)
+    refused = refusals(hosts, Flags.ask(daemon_settings.source_of(parameters, unit), hosts), {})
+    return refused["node1"].message if refused else ""
+
+
+@pytest.mark.usefixtures("_routes")
+def test_mesos_judges_a_value_but_reads_no_file_for_that(monkeypatch: pytest.MonkeyPatch) -> None:
+    # Recorded from mesos-slave 0.28.0.
+    failure = "Failed to load flag 'gc_delay': Failed to load value '2dayz': Unknown duration unit 'dayz'\n\n"
+    host = slave()
+    host.given[HelpText] = lambda fact: USAGE if fact.option in ("", "--gc_delay=2days") else failure + USAGE
+    messages = [
+        refused_on(monkeypatch, declaring(SLAVE, {"gc_delay": value}), SLAVE, lambda _: host)
+        for value in ("2dayz", "2days", "file:///etc/delay")
+    ]
+    assert messages[0].endswith("would not start: Failed to load value '2dayz': Unknown duration unit 'dayz'")
+    assert messages[1:] == ["", ""]
+
+
+def test_a_duration_of_marathon_has_no_unit() -> None:
+    with pytest.raises(ParameterError, match="task_launch_timeout: expected a whole number"):
+        declaring("marathon", {"task_launch_timeout": "5mins"})
+
+
+@pytest.mark.usefixtures("_routes")
+@pytest.mark.parametrize(("running", "message"), [({}, "ha: (not set) -> false"), ({"?disable_ha": ""}, "")])
+def test_a_new_marathon_gets_no_other_identity_than_those_that_run(
+    monkeypatch: pytest.MonkeyPatch, running: dict[str, str], message: str
+) -> None:
+    parameters = declaring("marathon", {})
+    new = parameters.hosts[2]
+    new = new.model_copy(update={"marathon": new.marathon.model_copy(update={"flags": {"ha": "false"}})})
+    parameters = parameters.model_copy(update={"hosts": (*parameters.hosts[:2], new)})
+    old = start(install_marathon(ModelHost(), URLS | running), "marathon")
+    refused = refused_on(monkeypatch, parameters, "marathon", lambda name: ModelHost() if name == "node3" else old)
+    assert refused.startswith(f"node3: {message}") if message else refused == ""
 
 
 def test_a_flag_is_not_written_beside_its_other_name() -> None:

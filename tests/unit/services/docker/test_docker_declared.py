@@ -72,6 +72,8 @@ def test_gates(declared: dict[str, Any], gates: list[str], text: str) -> None:
         (docker(options="-H fd://"), {"hosts": ["fd://"]}, "gives Docker --host"),
         (docker(options="--config-file /a.json"), {"debug": True}, "--config-file=/a.json"),
         (docker(), {"storage-driver": "vfs"}, "overlay2 -> vfs .* no longer finds its images"),
+        (docker({"bridge": "br0"}), {"bip": "10.9.0.1/24"}, "both bip and bridge"),
+        (docker(options="--bridge=br0"), {"bip": "10.9.0.1/24"}, "both bip and bridge"),
         (docker(), {"data-root": "/srv"}, "no longer finds its images"),
         (docker(), {"userns-remap": "default"}, "no longer finds its images"),
         (docker({"storage-driver": "overlay2"}), {"storage-driver": None}, "no longer finds its images"),

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from unittest.mock import MagicMock
+
 import pytest
-from model_host import STARTED, ModelHost
+from model_host import STARTED, ModelHost, on_models
 from zookeeper_payloads import HADOOP, ZOO_CFG, recorded, running_member, site
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.config import ZooCfg, running_differences
-from runbook.services.zookeeper.running import RunningSettings
+from runbook.services.zookeeper.running import RunningMember, RunningSettings
 from runbook.services.zookeeper.settings import declarable
 from runbook.services.zookeeper.steps import service, settings
 
@@ -43,6 +48,7 @@ def test_an_unlisted_setting_asks_before_the_file_is_written() -> None:
         ("3.8.4", {"maxClientCnxn": "1"}, "did you mean maxClientCnxns"),
         ("3.4.6", {"standaloneEnabled": "false"}, "3.4.6 has no setting standaloneEnabled.*3.5 or later"),
         ("unknown", {"standaloneEnabled": "false"}, "set zookeeper.version"),
+        ("3.4.6", {"minSessionTimeout": "4000"}, "needs a maxSessionTimeout"),
         ("3.4.6", {"dataLogDir": "/ssd"}, "dataLogDir: /var/lib/zookeeper -> /ssd .* is refused"),
     ],
 )
@@ -71,3 +77,21 @@ def test_no_restart_activates_a_directory_that_others_wrote() -> None:
 def test_what_adopt_may_declare() -> None:
     config = ZooCfg(f"{HADOOP}maxClientCnxns=60\nssl.keyStore.password=hunter22\ntypo=1\n")
     assert declarable(config) == {"autopurge.purgeInterval": "24", "autopurge.snapRetainCount": "30"}
+
+
+def test_a_running_member_gets_its_settings_only_with_its_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    desired, host, calls = site(settings={"clientPortAddress": "192.0.2.9"}), member(), {}
+    on_models(monkeypatch, lambda _: host)
+    for method in ("apply", "rolling"):
+        monkeypatch.setattr(Hosts, method, lambda _, steps, name, **options: calls.update({name: steps}) or MagicMock())
+    monkeypatch.setattr(RunningMember, "settings", lambda *_: None)
+    monkeypatch.setattr(ZooKeeper, "store", lambda *_: None)
+    chapter = ZooKeeper(desired, Mode.APPLY)
+    chapter.server_lines.__wrapped__(chapter)
+    chapter.start.__wrapped__(chapter)
+
+    early, with_restart = (calls[name](desired.hosts[0]) for name in ("zoo.cfg", "zkServer.sh"))
+    assert host.plan(early[0]) is None
+    assert b"clientPortAddress" in ModelHost().plan(early[0]).content
+    assert b"clientPortAddress" in host.plan(with_restart[0]).content
+    assert host.plan(with_restart[-1], ZOO_CFG).actions == ("stop", "start")

@@ -60,7 +60,7 @@ VALUES: dict[str, str | None] = {
 )
 
 SWITCHES = {
-    *("checkpoint", "ha", "http", "http_compression", "leader_proxy_ssl_ignore_hostname", "metrics"),
+    *("checkpoint", "ha", "disable_http", "http_compression", "leader_proxy_ssl_ignore_hostname", "metrics"),
     *("revive_offers_for_new_apps", "store_cache", "tracing", "zk_compression", "help"),
 }
 
@@ -71,7 +71,7 @@ class Flags:
     def __init__(self, argv: Sequence[str], environ: Mapping[str, str]) -> None:
         """End with status 1, as Marathon does, if a flag is unknown, has no value or is given twice."""
         self._values = dict(VALUES)
-        self.switches = {"checkpoint", "ha", "http", "revive_offers_for_new_apps", "store_cache", "zk_compression"}
+        self.switches = {"checkpoint", "ha", "revive_offers_for_new_apps", "store_cache", "zk_compression"}
         for name, value in environ.items():
             flag = name.removeprefix("MARATHON_").lower()
             if name.startswith("MARATHON_") and flag in VALUES:
