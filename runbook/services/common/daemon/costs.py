@@ -198,7 +198,6 @@ COSTS: Mapping[DaemonRole, tuple[CostRow, ...]] = {
 }
 
 _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
-    "zookeeper": {"electionAlg": "3", "peerType": "participant"},
     "mesos_master": {
         "registry": "replicated_log",
         "registry_strict": "false",
@@ -222,7 +221,6 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
         "checkpoint": "true",
         "ha": "true",
     },
-    "docker": {},
 }
 """Defaults of costly settings. To write one out, or to leave it out, costs only the restart."""
 
@@ -264,6 +262,6 @@ def _listed_name(role: DaemonRole, name: str) -> str:
 
 
 def _keeps_default(role: DaemonRole, change: SettingChange) -> bool:
-    default = _DEFAULTS[role].get(_listed_name(role, change.name))
+    default = _DEFAULTS.get(role, {}).get(_listed_name(role, change.name))
     values = {setting.value for setting in (change.before, change.after) if setting}
     return values == {default}

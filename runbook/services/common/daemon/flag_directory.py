@@ -31,8 +31,6 @@ class FlagDirectory(Step):
     source: FlagSource
     known: frozenset[str] = frozenset()
     """All flags of the program; if empty, unknown flags are detected with its `--help`."""
-    written: frozenset[str] = frozenset()
-    """Flags whose files the runbook writes: no variable may set them, even before the files exist."""
 
     @property
     def directory(self) -> str:
@@ -96,8 +94,8 @@ class FlagDirectory(Step):
                 )
                 if self.known and option not in self.known:
                     yield f"{place}: not a flag of {source.unit}, which would not start", remove
-                elif flag in files or flag in self.written:
-                    path = f"{self.directory}/{files.get(flag, flag)}"
+                elif flag in files:
+                    path = f"{self.directory}/{files[flag]}"
                     message = f"{path} and {place} both set --{flag}: {source.unit} would not start"
                     if flag in source.own and source.home(flag, None).origin == place:
                         yield message, f"remove {path}: the runbook sets {variable}"

@@ -24,12 +24,6 @@ class Setting:
         """Whether the value is known without running a program of the host."""
         return UNKNOWN not in self.value
 
-    def __str__(self) -> str:
-        return f"{shown(self.value)} ({self.origin})"
-
-
-Settings = Mapping[str, Setting]
-"""Settings by the name that the daemon has for them."""
 
 DesiredSettings = Mapping[str, Setting | None]
 """The settings that the parameters name. None: it must not be set."""

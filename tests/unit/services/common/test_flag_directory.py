@@ -16,9 +16,9 @@ from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.flags import MASTER, flag_source
 
-MESOS = FlagDirectory(flag_source(MASTER), written=frozenset({"ip"}))
+MESOS = FlagDirectory(flag_source(MASTER))
 _PACKAGING = marathon.flag_source(site())
-MARATHON = FlagDirectory(_PACKAGING, _PACKAGING.options, written=_PACKAGING.own)
+MARATHON = FlagDirectory(_PACKAGING, _PACKAGING.options)
 # the lines' form is that of stout's flags (Mesos 0.28.0, 3rdparty/libprocess/3rdparty/stout/include/stout/flags)
 USAGE = "HelpText: mesos-master [options]\n  --[no-]hostname_lookup     Whether …\n  --roles=VALUE    A comma …"
 
@@ -66,7 +66,7 @@ def test_flags_that_the_program_knows_are_left_alone(step: FlagDirectory, output
         ),
         (
             MESOS,
-            state(variables=("IP /etc/default/mesos",)),
+            state("ip", variables=("IP /etc/default/mesos",)),
             "/etc/mesos-master/ip and IP in /etc/default/mesos both set --ip",
             "remove IP from /etc/default/mesos",
         ),
@@ -86,7 +86,7 @@ def test_flags_that_the_program_knows_are_left_alone(step: FlagDirectory, output
         ),
         (
             MARATHON,
-            state(variables=("MARATHON_HTTP_PORT /etc/default/marathon",)),
+            state("http_port", variables=("MARATHON_HTTP_PORT /etc/default/marathon",)),
             "/etc/marathon/conf/http_port and MARATHON_HTTP_PORT in /etc/default/marathon both set --http_port",
             "remove MARATHON_HTTP_PORT",
         ),
@@ -115,7 +115,7 @@ def test_mesos_is_asked_about_flags_that_the_runbook_does_not_write() -> None:
 
 def test_mesos_ignores_an_empty_variable_and_not_an_exported_one() -> None:
     host = ModelHost().write("/etc/mesos-master/cluster", "x\n").write("/etc/default/mesos-master", "CLUSTER=\n")
-    assert host.plan(MESOS) is None
+    assert host.write("/etc/mesos-master/ip", "198.51.100.11\n").plan(MESOS) is None
     with pytest.raises(StepFailed, match="IP in /etc/default/mesos both set"):
         host.write("/etc/default/mesos", "export IP=198.51.100.11\n").plan(MESOS)
 
