@@ -104,7 +104,7 @@ def test_the_guide(
 
     plan = operate(chapter, file, "plan")
     assert name in differences(plan)
-    assert {gate["gate"] for gate in plan.having("gate_expected")} <= {"restart-docker"}
+    assert {gate["name"] for gate in plan.having("gate_expected")} <= {"restart-docker"}
     assert name in differences(operate(chapter, file, "verify"))
     assert values() == before
     try:

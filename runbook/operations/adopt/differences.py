@@ -111,7 +111,7 @@ def _calls(
     if compared("mesos_slave"):
         yield "3.2", lambda: slaves.roll_out(site, having("mesos_slave"))
     if compared("marathon"):
-        yield "4.1", on("marathon", [marathon.install(site)])
+        yield "4.1", on("marathon", [marathon.install(site, needs_file=False)])
         yield "4.2", daemons("marathon", partial(marathon.start_steps, site))
     yield "5.1", on("docker", [docker.install(site), docker.service(site), *docker.drift(site)])
     if not site.registry_address:

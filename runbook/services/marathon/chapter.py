@@ -365,7 +365,8 @@ class MarathonChapter(ChapterWithApps):
         def leader_last(host: str, _: Change) -> Sequence[Precondition]:
             return [Precondition(f"{host} does not lead older instances", lambda: self._is_not_too_early(host))]
 
-        return steps.install(self.site, UpgradeOrder(self.site, "marathon", self.members, leader_last))
+        order = UpgradeOrder(self.site, "marathon", self.members, leader_last)
+        return steps.install(self.site, order, needs_file=False)
 
     def _is_not_too_early(self, host: str) -> CheckOutcome:
         """The first new instance that leads may migrate the state, so no older one may be left by then."""

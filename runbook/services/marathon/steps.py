@@ -69,14 +69,18 @@ CREDENTIALS = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS")
 """The flag and the variable that make Marathon ask for credentials. A plugin can do so too."""
 
 
-def install(site: Site, order: UpgradeOrder | None = None) -> Rpm:
+def install(site: Site, order: UpgradeOrder | None = None, *, needs_file: bool = True) -> Rpm:
     """Return the step that installs the package from its RPM file (4.1).
 
     Replacing another version is an upgrade, with the preconditions of `order`.
-    Without an entry under `artifacts`, the step only accepts the installed package.
+    Raises ParameterError if the file is not declared under `artifacts`. Without `needs_file`, the step then only
+    accepts the installed package.
     """
-    unknown = ArtifactParameters.model_construct(file=Path(f"{site.marathon.artifact}.rpm"), sha256=UNKNOWN_SHA256)
-    artifact = site.artifacts.get(site.marathon.artifact, unknown)
+    key = site.marathon.artifact
+    if needs_file or key in site.artifacts:
+        artifact = site.artifact(key)
+    else:
+        artifact = ArtifactParameters.model_construct(file=Path(f"{key}.rpm"), sha256=UNKNOWN_SHA256)
     order = order or UpgradeOrder(site, "marathon")
     return MarathonPackage(site.marathon.package, site.marathon.version, artifact.file, artifact.sha256, order=order)
 
