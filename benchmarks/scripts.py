@@ -10,6 +10,7 @@ from benchmarks.workload import steps_of
 from runbook.facts import Found, HostFacts, Missing
 from runbook.facts.fact import Fact, FactAnswer
 from runbook.facts.host import batches_of
+from runbook.facts.system import HostPlatform, Platform
 from runbook.facts.units import Unit, UnitState
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.remote.engine.fetching import script_of
@@ -30,6 +31,8 @@ class _BareHost(HostFacts):
         match fact:
             case Unit():
                 return Found(UnitState("loaded", "inactive", sub="dead", enablement="disabled"))
+            case Platform():
+                return Found(HostPlatform("CentOS Linux 7", "rpm", has_systemd=True))
             case OfferedPackage():
                 return Found(Offer(""))
         return Missing()

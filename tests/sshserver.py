@@ -27,6 +27,8 @@ from paramiko.pkey import PublicBlob
 
 _MARK = re.compile(rb"^runbook-[0-9a-f]+ (?:begin|end) ", re.MULTILINE)
 _RSA_CERTIFICATE = "ssh-rsa-cert-v01@openssh.com"
+_DOCKER = '[ "$1" = ps ] && echo CONTAINER ID || { echo "Cannot connect to the Docker daemon." >&2; exit 1; }'
+"""A Docker without containers. Those of this machine, such as the lab's nodes, do not belong to these hosts."""
 
 
 @dataclass
@@ -179,6 +181,8 @@ class SshServer:
         self.port: int = self._socket.getsockname()[1]
         home.mkdir(parents=True, exist_ok=True)
         (home / "bin").mkdir(exist_ok=True)
+        if not (home / "bin" / "docker").exists():
+            self.program("docker", _DOCKER)
         self.start(self._accept)
 
     def __enter__(self) -> Self:

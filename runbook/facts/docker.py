@@ -73,7 +73,7 @@ def daemon_options(arguments: Sequence[str], prefixes: tuple[str, ...] = ("-",))
 
     `prefixes`: what an option may begin with.
     """
-    options = parse_options((word for word in arguments[1:] if word != "daemon"), prefixes=prefixes)
+    options = parse_options((word for word in arguments[1:] if word != "daemon"), several=False, prefixes=prefixes)
     return [(LONG_OPTIONS.get(name, name), "true" if value is None else value) for name, value in options]
 
 

@@ -17,11 +17,12 @@ class CommandOption(NamedTuple):
 
 
 def parse_options(
-    words: Iterable[str], *, separate: bool = True, prefixes: tuple[str, ...] = ("-",)
+    words: Iterable[str], *, separate: bool = True, several: bool = True, prefixes: tuple[str, ...] = ("-",)
 ) -> list[CommandOption]:
     """Return the options among some words, in their order.
 
     `separate`: whether the words after an option are its value, as for Marathon and Docker. Mesos needs `=`.
+    `several`: whether a value may have more than one word, as for Marathon.
     `prefixes`: what an option may begin with.
     """
     options: list[CommandOption] = []
@@ -29,7 +30,7 @@ def parse_options(
         if word.startswith(prefixes) and word != "--":
             name, equals, value = word.partition("=")
             options.append(CommandOption(name, value if equals else None))
-        elif separate and options:
+        elif separate and options and (several or options[-1].value is None):
             name, begun = options.pop()
             options.append(CommandOption(name, word if begun is None else f"{begun} {word}"))
     return options

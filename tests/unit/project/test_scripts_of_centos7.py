@@ -80,6 +80,7 @@ NOT_SENT = {
     "[ -e \0 ] || mkdir -p ": "prepares an exported sandbox, in a container",
     "[`;&|": "a regular expression",
     "re_match(": "a regular expression",
+    "(?m)^(/.*)$(?:": "a regular expression",
     "/bin/sh -c 'eval": "the login's shell reads it, which may be csh; `collected` has the text that it evaluates",
     "while true; do (": "the document's app, which Mesos runs",
     "for name in ": "the command of MySQL's container, whose own shell reads it",

@@ -506,9 +506,9 @@ def test_steps_that_a_package_may_affect_are_probed_after_it(packages: Fleet) ->
         result = hosts.only("node1").apply(with_package(packages))
         assert statuses(result) == {"node1": [CHANGED] * 4}
         assert next(step for step in result if "conf" in step.step).diff.splitlines()[3:] == ["-theirs", "+ours"]
-        assert len(packages["node1"].commands) == 4  # the reading, the offer of yum, and two waves
+        assert len(packages["node1"].commands) == 5  # the reading, the platform, the offer of yum, and two waves
         hosts.only("node1").apply(with_package(packages))
-        assert len(packages["node1"].commands) == 5
+        assert len(packages["node1"].commands) == 6
 
 
 @pytest.mark.parametrize("without", ["", "chosen"], ids=["this release", "earlier release"])

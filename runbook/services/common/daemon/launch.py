@@ -339,4 +339,4 @@ def _texts_of(process: ProcessDetails | None) -> dict[str, str]:
 
 
 def _options(words: Sequence[str]) -> list[tuple[str, str]]:
-    return [(name, value or "") for name, value in parse_options(words)]
+    return [(name, value or "") for name, value in parse_options(words, several=False)]

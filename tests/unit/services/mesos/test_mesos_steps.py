@@ -46,8 +46,8 @@ OLD, NEW = "03027f2a-2478-484b-971f-9994934aaeb6-S1", "38cf8781-4bd3-46f3-bbbf-c
 def calls(host: LocalHost, tmp_path: Path) -> Path:
     """The file with the changes that systemctl was asked for. The host has no units and no containers; root asks."""
     programs = {
-        "systemctl": 'case $1 in (show) printf "LoadState=not-found\\nActiveState=inactive\\n";; (is-active) ;;\n'
-        f'(*) echo "$@" >> {tmp_path}/calls;; esac',
+        "systemctl": 'case $1 in (show) printf "LoadState=not-found\\nActiveState=inactive\\n";;\n'
+        f'(is-active|show-environment) ;; (*) echo "$@" >> {tmp_path}/calls;; esac',
         "docker": "echo CONTAINER ID",
         "rpm": "echo package mesos is not installed; exit 1",
         "id": "echo 0",
