@@ -6,6 +6,7 @@ rollout changes a host, not even one that could not be read.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -20,6 +21,8 @@ from runbook.site.schema import SiteParameters
 
 _DESCRIBED = ("https_port", "disable_http")
 """The flags of Marathon that parameters of the same name describe, and that the runbook leaves to others."""
+_MAY_BE_SECRET = re.compile(r"""(?:key|licen[cs]e|auth|dsn)['"]?[=:]""", re.IGNORECASE)
+"""An entry inside a value, as in JAVA_OPTS. A user may declare it, but nobody has judged what `adopt` copies."""
 _NOTE = "found, but their values are not written: secret, computed on the host, not in force, or unknown to the runbook"
 
 
@@ -60,6 +63,8 @@ def _values(host: ClusterHost, role: DaemonRole) -> dict[str, Any]:
     found = zookeeper.declarable(host.member.config) if role == "zookeeper" else _found(host.daemon(role))
     process, values = host.process(role), {}
     for name, value in found.items():
+        if _MAY_BE_SECRET.search(str(value)):
+            continue
         is_path = isinstance(value, str) and value.startswith("/")
         on_host = process.host_path(value) if process and is_path else value
         if on_host is not None and name not in _DESCRIBED and not why_refused(role, name, on_host):

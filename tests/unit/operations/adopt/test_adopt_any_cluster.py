@@ -552,6 +552,16 @@ def test_secrets_and_computed_values_are_only_allowed(cluster: Cluster) -> None:
     assert result.text.count("# found, but their values are not written") == 3
 
 
+@pytest.mark.parametrize(("option", "is_written"), [("-Dagent.license_key=hunter22", False), ("-Dagent.name=a", True)])
+def test_options_of_java_are_written_unless_one_may_be_a_secret(
+    cluster: Cluster, option: str, is_written: bool
+) -> None:
+    edited(cluster, {"all": {"/etc/default/marathon": f"JAVA_OPTS='-Xmx1g {option}'"}})
+    result = cluster.adopt()
+    assert (option in result.text) is is_written
+    assert ("JAVA_OPTS" in result.site.marathon.allowed_flags) is not is_written
+
+
 def test_the_flags_of_a_daemon_without_a_unit_are_those_of_its_process(cluster: Cluster) -> None:
     process = cluster["node3"].processes[PIDS["marathon"]]
     without_process(cluster["node3"], "marathon")
