@@ -328,11 +328,11 @@ def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = 
 # the framework
 
 
-def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
+def other_settings(site: Site, info: Mapping[str, Any], *, with_flags: bool = True) -> list[str]:
     """Return a text for each setting of the leader that differs from the parameters.
 
-    `info` is the answer to `/v2/info`; settings that it lacks are not compared. Source: the recorded answers of
-    Marathon 1.1.1 to 1.11.
+    `info` is the answer to `/v2/info`; settings that it lacks are not compared. `with_flags`: also compare the declared
+    `flags`. Source: the recorded answers of Marathon 1.1.1 to 1.11.
     """
     desired = {
         ("marathon_config", "master"): site.mesos_zk,
@@ -348,6 +348,8 @@ def other_settings(site: Site, info: Mapping[str, Any]) -> list[str]:
             same_machines(host, name, str(current[section, name]), str(value)) for host in site.having("marathon")
         )
     ]
+    if not with_flags:
+        return differences
     declared = [declared_settings(flag_source(site), site, host) for host in site.having("marathon")]
     for key, value in (item for section, _ in desired for item in (info.get(section) or {}).items()):
         name, text = key.removesuffix("_ms"), str(value).lower() if isinstance(value, bool) else str(value)
@@ -371,11 +373,15 @@ class MarathonFramework:
     """Settings of the leader that differ from the parameters."""
 
     @classmethod
-    def ask(cls, site: Site) -> MarathonFramework:
-        """Ask the leaders of Marathon and Mesos. Raises ServiceError if one of them does not answer."""
+    def ask(cls, site: Site, *, with_flags: bool = True) -> MarathonFramework:
+        """Ask the leaders of Marathon and Mesos. Raises ServiceError if one of them does not answer.
+
+        `with_flags`: as for `other_settings`. Before chapter 4, a working Marathon may still lack a declared flag.
+        """
         with Marathon.of(site) as marathon, masters_of(site) as masters:
             info = marathon.info()
-            name, settings = str(info.get("name") or "marathon"), tuple(other_settings(site, info))
+            name = str(info.get("name") or "marathon")
+            settings = tuple(other_settings(site, info, with_flags=with_flags))
             return cls(name, info.get("frameworkId"), masters.cluster(), settings)
 
     def registered(self) -> CheckOutcome:

@@ -143,7 +143,7 @@ class MarathonProbe:
                 if all(view.problem and not view.silent for view in marathon.views()):
                     return CheckOutcome.not_applicable("no Marathon runs; chapter 4 starts and checks it")
                 return CheckOutcome.not_evaluated(error.message)
-            registered = MarathonFramework.ask(self.site).registered()
+            registered = MarathonFramework.ask(self.site, with_flags=False).registered()
             text = f"{address} leads; {registered.text}"
             hint = (
                 f"make the leader abdicate: curl -X DELETE http://{address}/v2/leader; if no new leader is elected, "

@@ -138,7 +138,7 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
         for name, answer in answers.items():
             if answer is not None:
                 message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
-                return dict.fromkeys(daemons, StepFailed(f"{name}: {message}", hint))
+                return dict.fromkeys(daemons, StepFailed(f"on {name}: {message}", hint))
     moved = refusal_of_cluster(hosts, daemons, others)
     return {name: moved for name, flags in daemons.items() if moved and flags.launch.process is None}
 
@@ -178,12 +178,9 @@ def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Ma
 
 def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: str) -> None:
     if name not in known:
-        similar = get_close_matches(name, known, 1)
-        hint = (
-            f"write {similar[0]}, or remove it"
-            if similar
-            else "remove it; a flag of a later version follows the upgrade"
-        )
+        hint = "remove it; declare a flag of a later version after the upgrade"
+        if similar := get_close_matches(name, known, 1, cutoff=0.85):  # a less similar flag means something else
+            hint = f"did you mean {similar[0]}? Otherwise {hint}"
         raise StepFailed(f"{setting.origin}: the installed {unit} has no flag --{name}, and would not start", hint)
     if known[name] != (setting.value in ("true", "false")):
         kind, hint = ("a switch", "write true or false") if known[name] else ("no switch", "give it a value")

@@ -435,6 +435,7 @@ def test_mesos_reports_a_declared_flag_in_its_own_spelling(
 def test_the_leader_of_marathon_reports_declared_flags() -> None:
     parameters = declaring("marathon", {"leader_proxy_read_timeout": 7, "checkpoint": True})
     config = {"leader_proxy_read_timeout_ms": 10000, "checkpoint": True, "ha": True}
+    assert other_settings(parameters, {"marathon_config": config}, with_flags=False) == []
     assert other_settings(parameters, {"marathon_config": config}) == [
         "--leader_proxy_read_timeout is 10000, expected 7"
     ]

@@ -35,7 +35,7 @@ class Mesos:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.outcome = CheckOutcome(True, "F is active at m:5050, with 1 task")
-        monkeypatch.setattr(MarathonFramework, "ask", lambda site: self)
+        monkeypatch.setattr(MarathonFramework, "ask", lambda site, with_flags: self)
         self.slaves = slaves_table(payload("nine-chapters/leader_state.json"))
         monkeypatch.setattr(zookeeper_marathon, "slaves_of", lambda site: as_capacity(self.slaves))
         monkeypatch.setattr(zookeeper_marathon, "PATIENCE", 0.0)
