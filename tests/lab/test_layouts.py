@@ -256,11 +256,16 @@ def test_the_backup_is_proved(workstation: Workstation) -> None:
 
 
 @pytest.mark.usefixtures("backup")
-def test_the_daily_check_finds_nothing_about_versions_or_software(workstation: Workstation) -> None:
+def test_the_daily_check_finds_nothing_about_versions_or_software(
+    workstation: Workstation, inspector: Inspector
+) -> None:
     output = workstation.operate("daily", "operate", "cluster_check", "shop.yml", "-p", "backups=store")
     assert "software: the last backup is recent" in output
     assert "problem:" not in output
-    assert re.findall(r"(?m)^ *(?:warning|unknown): .*(?:version|rebuilt|not whole).*", output) == []
+    findings = re.findall(r"(?m)^ *(?:warning|unknown): .*(?:version|rebuilt|not whole).*", output)
+    if inspector.layout.name in ("ansible", "puppet", "chef"):  # they run Debian's jar, which no backup of RPMs has
+        findings = [finding for finding in findings if not re.search(r"lacks ZooKeeper's jar, [^,]*$", finding)]
+    assert findings == []
 
 
 def test_export_has_every_app_and_the_data_of_mysql(workstation: Workstation) -> None:
