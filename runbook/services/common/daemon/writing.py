@@ -288,6 +288,8 @@ def _moved(name: str, value: str | None, current: ConfiguredFlag | None, flags: 
 
 def _declared_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
     source, current = flags.source, flags.upcoming.get(name)
+    if flags.elsewhere:  # without a unit, only its process shows what it has
+        current = current or flags.effective.get(name)
     edits: list[Edit]
     if source.home(name, value).value is None:  # also a switch that is turned off by leaving it out
         edits, unwanted = [], [flag for flag in flags.assigned if flag.name == name]

@@ -350,6 +350,14 @@ def test_what_one_host_refuses_stops_all(
     assert message in refused["node1"].message
 
 
+def test_a_daemon_without_a_unit_is_refused_only_a_value_that_it_lacks() -> None:
+    host = ModelHost()
+    host.run(22, "/usr/sbin/mesos-slave", f"--master={URL}", "--gc_delay=2days")
+    assert steps(read(declaring(SLAVE, {"gc_delay": "2days"}), SLAVE, host)) == []
+    with pytest.raises(StepFailed, match=r"outside mesos-slave\.service|cannot change that"):
+        steps(read(declaring(SLAVE, {"gc_delay": "3days"}), SLAVE, host))
+
+
 def refused_on(patch: pytest.MonkeyPatch, parameters: Site, unit: str, models: Callable[[str], ModelHost]) -> str:
     on_models(patch, models)
     hosts = Hosts.of(parameters)
