@@ -104,7 +104,8 @@ def test_the_guide(
 
     plan = operate(chapter, file, "plan")
     assert name in differences(plan)
-    assert {gate["name"] for gate in plan.having("gate_expected")} <= {"restart-docker"}
+    gates = {gate["name"] for gate in plan.having("gate_expected")}
+    assert gates <= {"restart-docker", "kill-task"}  # the second is the drill of 4.3
     assert name in differences(operate(chapter, file, "verify"))
     assert values() == before
     try:
