@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.errors import StepFailed
-from runbook.facts import HostFacts
+from runbook.facts import HostFacts, Unknown
 from runbook.facts.daemons import main_pid
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
@@ -113,7 +113,10 @@ def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
 
     found = hosts.examine(lambda host: [PROGRAMS[role] for role in roles if is_beyond_reach(host, role)])
     for name, programs in found.items():
-        if isinstance(programs, list) and programs:
+        if isinstance(programs, Unknown):
+            if not programs.unreachable:  # the drill's own steps report a host that does not answer
+                raise StepFailed(f"{name}: could not determine how its daemons run: {programs}", "check the host")
+        elif programs:
             raise StepFailed(f"{name}: {', '.join(programs)} runs outside its unit, so no drill can freeze it", hint)
 
 

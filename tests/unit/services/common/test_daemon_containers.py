@@ -16,11 +16,13 @@ from model_system import GB, disk, with_system
 
 from runbook.board.output import BYTES, tail
 from runbook.errors import StepFailed
+from runbook.facts import Unknown
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.disks import Disk
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import LogEnd, LogLines
 from runbook.facts.system import BOOT_ID, HostPlatform
+from runbook.facts.units import Unit
 from runbook.findings import Severity
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.selection import BackupSelection
@@ -269,6 +271,13 @@ def test_a_drill_needs_daemons_that_units_control(on: Callable[..., Hosts]) -> N
     with pytest.raises(StepFailed, match="mesos-master runs outside its unit"):
         faults.require_units(on(by_hand), ["mesos_master"])
     faults.require_units(on(by_hand.unit("mesos-master", 50)), ["mesos_master"])
+
+
+def test_a_drill_is_refused_while_the_unit_of_its_daemon_is_unknown(on: Callable[..., Hosts]) -> None:
+    host = running_docker().run(50, "/usr/sbin/mesos-master").unit("mesos-master", 50)
+    host.given[Unit("mesos-master")] = Unknown("systemd did not answer")
+    with pytest.raises(StepFailed, match="could not determine how its daemons run"):
+        faults.require_units(on(host), ["mesos_master"])
 
 
 @pytest.mark.parametrize(
