@@ -46,7 +46,7 @@ def serialize(nb: NotebookNode) -> bytes:
 
 
 class NotebookSerializer:
-    """Serializes a notebook again and again while it runs. Only cells that changed are masked and formatted anew."""
+    """Serializes a running notebook after each cell. Only cells that changed are masked and formatted again."""
 
     def __init__(self) -> None:
         self._texts: dict[str, str] = {}  # the cells as they are in the file, by their JSON before masking

@@ -22,7 +22,7 @@ from runbook.site.schema import SiteParameters
 _DESCRIBED = ("https_port", "disable_http")
 """The flags of Marathon that parameters of the same name describe, and that the runbook leaves to others."""
 _MAY_BE_SECRET = re.compile(r"""(?:key|licen[cs]e|auth|dsn)['"]?[=:]""", re.IGNORECASE)
-"""An entry inside a value, as in JAVA_OPTS. A user may declare it, but nobody has judged what `adopt` copies."""
+"""A possible secret inside a value, as in JAVA_OPTS. `adopt` leaves it out; a user may still declare it."""
 _NOTE = "found, but their values are not written: secret, computed on the host, not in force, or unknown to the runbook"
 
 

@@ -46,7 +46,7 @@ class Change:
         in these words if the reviewed plan has them.
     uncertain: the current state cannot be read yet, so the apply may find nothing to do.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
-    is_evaluated: False for a `kept` change that only says why the step cannot judge the host. The step is skipped.
+    is_evaluated: False for a `kept` change that only reports why the host cannot be compared. The step is skipped.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
     chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
         recorded, and the apply of a plan passes it to `Step.with_choice`.
