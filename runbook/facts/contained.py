@@ -5,6 +5,7 @@ Sources: Mesos' `docker/docker.cpp` (the variables of a task's container).
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from runbook.facts.containers import ContainerDetails, RunningContainers, running_containers
@@ -14,6 +15,9 @@ from runbook.facts.fact import Found, Unknown
 from runbook.facts.files import DirectoryEntries
 from runbook.facts.host import HostFacts
 from runbook.facts.processes import Process, ProcessDetails, Processes
+
+STARTS_CONTAINER = re.compile(r"\bdocker\s+(?:container\s+)?(?:run|start)\b.*|\bdocker[- ]compose\b.*")
+"""A command that starts a container, to the end of its line."""
 
 _STORED = DirectoryEntries("/var/lib/docker/containers")
 

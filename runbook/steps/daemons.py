@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 
 from runbook.facts import HostFacts
-from runbook.facts.contained import contained_processes
+from runbook.facts.contained import STARTS_CONTAINER, contained_processes
 from runbook.facts.containers import ContainerDetails
 from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
 from runbook.facts.processes import Process, ProcessDetails, Processes
@@ -32,7 +32,6 @@ _NAMES: Mapping[Role, str] = {
 }
 """The names of each daemon's units and programs."""
 
-_STARTS_CONTAINER = re.compile(r"\bdocker\s+(container\s+)?(run|start)\b|\bdocker[- ]compose\b")
 _JAVA_DAEMON = re.compile(r"[a-z.]*(QuorumPeer|marathon\.)Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*)")
 
 
@@ -61,7 +60,7 @@ def roles_of_unit(host: HostFacts, name: str) -> tuple[Role, ...]:
         processes += host.existing(map(Process, host.need(Processes()).children(unit.main_pid)))
     roles = roles_of_names(name, unit.id, *(program for process in processes for program in _programs(process)))
     commands = " ".join([unit.properties.get("ExecStart", ""), *(process.command for process in processes)])
-    if roles or not _STARTS_CONTAINER.search(commands):
+    if roles or not STARTS_CONTAINER.search(commands):
         return roles
     return roles_of_containers(host, partial(_is_started_by, commands))
 

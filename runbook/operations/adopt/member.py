@@ -8,14 +8,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.facts import FactUnknown, HostFacts
-from runbook.facts.contained import ContainedProcess, contained_processes
+from runbook.facts.contained import ContainedProcess
 from runbook.facts.files import FileText, PathStatus, RealPath, matching_files, text_of
 from runbook.facts.processes import ProcessDetails
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.services.common.daemon.launch import DaemonProcess
-from runbook.services.zookeeper.config import PROCESS, ZooCfg
+from runbook.services.zookeeper.config import ZooCfg
 from runbook.services.zookeeper.member import ConfigFiles, server_processes, unit_of
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
+from runbook.steps.installing import in_container
 
 _CONF_DIR = "/etc/zookeeper/conf"
 _HOMES = (
@@ -79,8 +80,8 @@ class MemberSurvey:
             if processes := server_processes(host):
                 newest = processes[-1]
                 member = cls(newest.pid, process=DaemonProcess(newest.pid, newest.user, (), {}, ""))
-            elif contained := contained_processes(host, "java", f".*{PROCESS}"):
-                return cls._in_container(host, contained[0])
+            elif contained := in_container(host, "zookeeper"):
+                return cls._in_container(host, contained)
             member = replace(cls._on_host(host, processes), process=member.process)
             if member.process is None:
                 return member

@@ -142,10 +142,6 @@ class DaemonSurvey:
         """Return the value of a flag for a port; for a container, the port of the host that leads to it."""
         return host_port(self.process, self.flag(name) or str(default))
 
-    def host_path(self, path: str) -> str | None:
-        """Return where a path of the daemon is on its host; None if it exists only in its container."""
-        return self.process.host_path(path) if self.process else path
-
     def variable(self, name: str) -> str | None:
         """Return the value of a variable of the process or, if none runs, of its next start; None if it is not set."""
         if self.flags is None:

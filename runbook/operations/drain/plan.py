@@ -10,6 +10,7 @@ import pandas as pd
 from runbook.operations.drain.placement import Effect, TaskMove, consequences_table, data_at_stake
 from runbook.operations.drain.surplus import Surplus
 from runbook.remote.gates.request import GateRequest
+from runbook.services.common.daemon.costs import INTERRUPT as INTERRUPT
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.deployments import CHANGE
 from runbook.services.marathon.model import MarathonApp
@@ -17,8 +18,6 @@ from runbook.wording import plural
 
 DRAIN = "drain-slave"
 """The gate before the tasks of a slave are moved."""
-INTERRUPT = "interrupt-tasks"
-"""The gate before ending tasks that have no running replacement."""
 
 
 @dataclass(frozen=True)

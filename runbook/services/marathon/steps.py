@@ -15,7 +15,7 @@ from pathlib import Path
 
 from runbook.errors import StepFailed
 from runbook.facts import Found, HostFacts
-from runbook.facts.daemons import replaced_libraries
+from runbook.facts.daemons import DAEMON_PROCESSES, replaced_libraries
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import PathStatus
 from runbook.facts.packages import InstalledPackage
@@ -61,7 +61,7 @@ _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
 _COMMAND_VARIABLES = (1, 3, 7)
 """The first version whose start script passes the flags on in variables."""
-_NAMES, _WORD = "java|marathon", "mesosphere[.]marathon[.]Main|/usr/.*/marathon|.*/marathon[^/]*[.]jar"
+_NAMES, _WORD = DAEMON_PROCESSES[PROGRAM]
 """The name of Marathon's process, and one of its arguments."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
 """The parameter with the credentials in the URL of each flag."""

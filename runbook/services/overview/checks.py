@@ -250,11 +250,7 @@ def _disk(site: Site, report: HostReport) -> Finding:
 
 
 def _tools(site: Site, report: HostReport) -> Finding:
-    try:
-        containers = report.containers(site)
-    except FactUnknown:  # the check of the ports reports it
-        containers = {}
-    if containers:
+    if containers := report.containers(site):
         evidence = f"{'; '.join(map(str, containers.values()))}: the chapter of such a daemon is refused"
         return report.problem("in containers", evidence, "name the chapters of the other daemons with --chapters")
     roles = report.host.roles

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.contained import contained_processes, may_have_containers
+from runbook.facts.contained import STARTS_CONTAINER, contained_processes, may_have_containers
 from runbook.facts.containers import AllContainers, ContainerDetails, InspectedContainer
 from runbook.facts.daemons import DAEMON_PROCESSES, SANDBOX, daemon_processes
 from runbook.facts.docker import UNIT as DOCKER
@@ -42,7 +42,6 @@ BY_HAND = "change it with the tool that runs the container, one host at a time"
 _LEAVE_OUT = f"{BY_HAND}; for the other daemons, leave this one out with --chapters or --hosts"
 
 _UNITS, _JOBS, _RC_LOCAL = FileTree("/etc/systemd/system"), FileTree("/etc/init"), FileText("/etc/rc.local")
-_STARTS = re.compile(r"\bdocker\s+(?:container\s+)?(?:run|start)\b.*|\bdocker[- ]compose\b.*")
 _SYSTEM_PATH = re.compile(r"/(sys|proc|dev|run|var/run|cgroup)(/.*)?")
 
 
@@ -179,7 +178,9 @@ def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
     if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")) is not None:
         return True
     unit = host.value(Unit(PROGRAMS[role]))
-    return unit is not None and unit.load == "loaded" and not _STARTS.search(unit.properties.get("ExecStart", ""))
+    return (
+        unit is not None and unit.load == "loaded" and not STARTS_CONTAINER.search(unit.properties.get("ExecStart", ""))
+    )
 
 
 def _without_daemon(site: Site, host: HostFacts, role: Role) -> DaemonContainer | None:
@@ -216,4 +217,4 @@ def _docker_commands(host: HostFacts) -> Iterator[tuple[HostFile, str]]:
         if file.kind == "file" and file.content is not None:
             text = re.sub(r"(?m)^\s*#.*", "", file.text).replace("\\\n", " ")
             text = text.replace("%n", file.name).replace("%p", file.name.removesuffix(".service"))
-            yield from ((file, command) for command in _STARTS.findall(text))
+            yield from ((file, command) for command in STARTS_CONTAINER.findall(text))
