@@ -21,6 +21,7 @@ MERGED = Cause("merged-data", "The data of several slaves has only one destinati
 
 FILL = """\
 set -eu
+trap 'cat >/dev/null' EXIT
 cd "$1"
 if ls -A | grep -qvxF -e lost+found -e .incomplete-copy; then
   echo "$1 is not empty; nothing was changed" >&2
@@ -42,7 +43,10 @@ cd ..
 rmdir .incomplete-copy/files .incomplete-copy
 echo "$1 is filled: $(find . -type f | wc -l) files"
 """
-"""Unpacks standard input into the empty directory `$1`. `.incomplete-copy` exists until all files are in place."""
+"""Unpacks standard input into the empty directory `$1`. `.incomplete-copy` exists until all files are in place.
+
+It reads its input to the end even if it fails: `kubectl exec` does not return while it has input that nobody reads.
+"""
 
 _CHECK = """\
 check() {

@@ -90,6 +90,13 @@ def test_existing_data_is_not_overwritten(shell: Shell, archive: bytes) -> None:
     assert (sorted(os.listdir("new")), Path("new/.key").read_text()) == ([".key", "lost+found"], "newer")
 
 
+def test_a_refused_copy_is_read_to_its_end(shell: Shell, archive: bytes) -> None:
+    Path("new/.key").write_text("newer")
+    left = shell(f"({FILL}); wc -c", archive)
+    assert b"is not empty" in left.stderr
+    assert int(left.stdout) == 0
+
+
 def test_a_single_file_passes_the_check(shell: Shell) -> None:
     shutil.rmtree("new")
     Path("new").touch()

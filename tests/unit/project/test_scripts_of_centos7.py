@@ -74,7 +74,7 @@ NOT_SENT = {
     "\\$(?:": "a regular expression",
     "d=\0\nwhile [ ! -d": "the released `Machine.probe`, which only programs of users send",
     "if command -v curl >/dev/null; then curl -fsS": "an exported health check, which runs in the app's container",
-    'set -eu\ncd "$1"': "fills an exported volume, in a container",
+    "set -eu\ntrap 'cat": "fills an exported volume, in a container",
     "check() {": "checks an exported volume, in a container",
     "tar -x\0f ": "prepares an exported sandbox, in a container",
     "[ -e \0 ] || mkdir -p ": "prepares an exported sandbox, in a container",
