@@ -7,6 +7,7 @@ import multiprocessing
 import sys
 import time
 from collections import Counter
+from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 import click
@@ -17,6 +18,11 @@ from .simulation import simulated
 
 BATCH = 250
 """Scenarios between two lines of progress."""
+
+
+def _workers(jobs: int) -> ProcessPoolExecutor:
+    """Return a pool that reports the end of a worker. `multiprocessing.Pool` would wait for its result for ever."""
+    return ProcessPoolExecutor(jobs, multiprocessing.get_context("fork"))
 
 
 def _batch(seed: int, subjects: tuple[str, ...], numbers: range) -> tuple[Counter[str], dict[str, str]]:
@@ -38,8 +44,8 @@ def _search(seed: int, subjects: tuple[str, ...], numbers: range, jobs: int) -> 
     total: Counter[str] = Counter(scenarios=0, violations=0)
     shown: set[str] = set()
     batches = [numbers[start : start + BATCH] for start in range(0, len(numbers), BATCH)]
-    with multiprocessing.get_context("fork").Pool(jobs) as pool:
-        for counts, examples in pool.imap(partial(_batch, seed, subjects), batches):
+    with _workers(jobs) as pool:
+        for counts, examples in pool.map(partial(_batch, seed, subjects), batches):
             total.update(counts)
             for kind in examples.keys() - shown:
                 click.echo(examples[kind])
@@ -62,8 +68,8 @@ def _hunt_one(seed: int, limit: int, name: str) -> tuple[bool, str]:
 
 def _hunt(seed: int, limit: int, jobs: int) -> bool:
     all_found = True
-    with multiprocessing.get_context("fork").Pool(jobs) as pool:
-        for found, report in pool.imap(partial(_hunt_one, seed, limit), DEFECTS):
+    with _workers(jobs) as pool:
+        for found, report in pool.map(partial(_hunt_one, seed, limit), DEFECTS):
             click.echo(report)
             all_found &= found
     return all_found

@@ -36,6 +36,15 @@ SCENARIOS = {
 }
 """How many scenarios are played about each subject."""
 FOUND = {
+    "the masters grow although one has the new quorum already, and needs another restart": (
+        Setup("2", Parameters()),
+        Edit("masters", "12345"),
+        Incident("failover"),
+        Command(hosts="2"),
+        Edit("cluster", "c"),
+        Incident("failover"),
+        Command(approval="n", meanwhile=Incident("kill", "node1", MASTER)),
+    ),
     "a rerun does not succeed while a slow master is missing": (
         Setup("2", Parameters()),
         Edit("masters", "12345"),

@@ -365,10 +365,12 @@ class MasterEnsemble:
         """Return the hosts in the order in which to restart their masters: stopped ones, standbys, then the leader.
 
         If any master runs with a smaller quorum than that of the parameters, stopped masters without a log follow the
-        leader: an additional master must not join before the running ones have the new quorum. A master whose state is
-        unknown comes last.
+        leader: an additional master must not join before the running ones have the new quorum. A master that has it
+        already follows those that join, if its restart needs their replicas. A master whose state is unknown comes
+        last.
         """
         smallest = min((view.quorum or self.quorum for view in self.answering.values()), default=self.quorum)
+        grows = smallest < self.quorum
         # The restarts of the others may need the replica of a stopped master, if the smaller quorum has room for it.
         returning = [name for name in self.views if name in self.with_log and self.presence(name) is Presence.ABSENT]
         early = returning[: max(0, 2 * smallest - 1 - len(self.answering) - len(self.unknown))]
@@ -376,10 +378,12 @@ class MasterEnsemble:
         def rank(host: HostParameters) -> int:
             view = self.views[host.name]
             if isinstance(view, MasterView):
+                if grows and view.quorum == self.quorum and len(self.answering) <= self.quorum:
+                    return 5 if view.elected else 4
                 return 2 if view.elected else 1
             if self.presence(host.name) is Presence.UNKNOWN:
-                return 4
-            return 3 if smallest < self.quorum and host.name not in early else 0
+                return 6
+            return 3 if grows and host.name not in early else 0
 
         return sorted(hosts, key=rank)
 
