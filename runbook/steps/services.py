@@ -113,6 +113,7 @@ class Service(_Guarded):
     gate: the approval required for a restart or stop.
     consequence: the side effects of a restart or stop, shown at the gate.
     gates_start: a start needs the gate too, because it may end what outlived the service.
+    may_end_once: the process is expected to end just after its start; it is then started a second time.
     guard: returns what must hold just before a change, such as a quorum of the other hosts.
     has_guards: for a daemon of the cluster, do not add the guards, gates and order of its chapter.
 
@@ -126,6 +127,7 @@ class Service(_Guarded):
     gate: str | None = None
     consequence: str = ""
     gates_start: bool = field(default=False, kw_only=True)
+    may_end_once: bool = field(default=False, kw_only=True)
 
     _DIRECTORIES: ClassVar = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
 
@@ -278,10 +280,11 @@ class Service(_Guarded):
             properties = "ActiveState,SubState,MainPID"
             if self.name.endswith(_WITHOUT_PROCESS):  # systemd 219-78 fails at a property that the unit lacks
                 properties = "ActiveState"
-            lines += [
-                f"{steady()}state() {{ systemctl show -p {properties} {name}; }}",
-                f"steady state && state | grep -qx ActiveState=active || {{ {status}; exit 1; }}",
-            ]
+            lines.append(f"{steady()}state() {{ systemctl show -p {properties} {name}; }}")
+            stays = "steady state && state | grep -qx ActiveState=active"
+            if self.may_end_once:
+                lines.append(f"{stays} || systemctl restart {name}")
+            lines.append(f"{stays} || {{ {status}; exit 1; }}")
         return "\n".join(lines) + "\n"
 
 

@@ -49,13 +49,13 @@ def choose(choice: Choice | None, cluster: Cluster) -> None:
         choice.make(cluster)
 
 
-def follow(finding: Printed, trouble: Trouble, terminal: Terminal, cluster: Cluster) -> None:
+def follow(finding: Printed, terminal: Terminal, cluster: Cluster) -> None:
     assert finding.command
     if finding.host:
         print(cluster.run(finding.host, finding.command))
     else:
         ended = terminal.enter(finding.command)
-        assert ended.status == 0 or (trouble.may_fail_with and trouble.may_fail_with in ended.text)
+        assert ended.status == 0, ended.text
 
 
 @pytest.mark.parametrize("trouble", TROUBLES, ids=lambda trouble: trouble.name)
@@ -72,10 +72,10 @@ def test_trouble_is_named_and_its_hint_repairs_it(
         assert trouble.mentions in first.text
         assert first.row <= ROWS
 
-        follow(first, trouble, terminal, cluster)
+        follow(first, terminal, cluster)
         for finding in others:
             if finding.subject in trouble.also_on and finding.id == trouble.cause:
-                follow(finding, trouble, terminal, cluster)
+                follow(finding, terminal, cluster)
         choose(trouble.after, cluster)
 
         wait_for(lambda: not trouble.is_there(cluster))

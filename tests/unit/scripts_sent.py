@@ -239,7 +239,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield Package("x")
         yield JudgedStep(Service("y"), Service("z"))
         yield Rpm("x", "1-1", Path("x.rpm"), "0" * 64)
-        yield Service("x", restart_if_newer=("/etc/x",))
+        yield Service("x", restart_if_newer=("/etc/x",), may_end_once=True)
         yield CommandService("x", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar", directory="/opt/a b")
         yield PackagedDaemon("x", package="x")
         yield ConfiguredDaemon("x", package="x", flags=flag_source(mesos_steps.MASTER))

@@ -100,6 +100,11 @@ class Forecast:
         """Whether a start would register the slave under a new id while tasks of its host run, or may run."""
         return not self.slave_id and self.tasks != ()
 
+    @property
+    def may_be_removed(self) -> bool:
+        """Whether no leader lists its id. A removed slave is told to end, and gets a new id at its next start."""
+        return bool(self.slave_id) and self.tasks is None and not self.needs_reset
+
     def endangered(self, destructive: bool = False) -> tuple[TaskRecord, ...]:
         """Return the listed tasks that a start may end. `destructive`: restarts have ended tasks on this cluster."""
         return tuple(

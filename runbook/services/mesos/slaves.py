@@ -208,6 +208,8 @@ def start_steps(
         service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
         if not forecast.needs_reset and (forecast.slave_id or forecast.restarts):
             service = gated(service, forecast, destructive and bool(forecast.slave_id))
+        if forecast.may_be_removed:
+            service = replace(service, may_end_once=True)
         return (
             *(steps.install(site, order) if upgrade or mode is Mode.PLAN else ()),
             SlavePackaging(site.mesos),

@@ -54,7 +54,6 @@ TROUBLES = [
         undo=on(HOST, put_back(RESOURCES, RESTART_SLAVE)),
         cause="mesos.slave-info-changed",
         mentions="Incompatible",
-        may_fail_with="re-register after removal",  # chapter 3 does not wait for the second start, with a new id
     ),
     Trouble(
         name="containerizer-missing",

@@ -34,7 +34,6 @@ class Trouble:
     also_on: further hosts with the same cause, whose hints are followed too.
     mentions: what the finding must contain to be about this object.
     daily: `status` sees nothing wrong, so the daily check must name it.
-    may_fail_with: a known defect. The printed command may fail with this text, but must still repair it.
     after: a choice that is made after the printed command.
     """
 
@@ -48,7 +47,6 @@ class Trouble:
     subject: str = HOST
     also_on: tuple[str, ...] = ()
     daily: bool = False
-    may_fail_with: str = ""
     after: Choice | None = None
 
 
