@@ -29,7 +29,8 @@ PATIENCE = 5.0
 class ClusterReading:
     """What rules know of a cluster. Nothing is read before a rule or a caller needs it.
 
-    hosts: open connections to use. Without them, the reading opens its own, and closes them at the end of `with`.
+    hosts: open connections to use, of any selection of the site's hosts: rules ask the others too. Without them, the
+        reading opens its own, and closes them at the end of `with`.
     limits, baseline: the thresholds, and the numbers of an earlier check for measuring growth.
     patience: seconds after which a program counts as hung; None leaves each its own, longer limit.
     """
@@ -49,7 +50,7 @@ class ClusterReading:
         self.patience = patience
         self.time = time.time()
         """When the reading began, in seconds since 1970."""
-        self._hosts = hosts
+        self._hosts = None if hosts is None else hosts.whole_site()
         self._opened = ExitStack()
         self._turn = threading.RLock()
         self._facts: dict[str, HostFacts] = {}

@@ -137,6 +137,10 @@ class Hosts:
         chosen = set(names)
         return replace(self, members=tuple(host for host in self.members if host.name in chosen))
 
+    def whole_site(self) -> Hosts:
+        """Return all hosts of the site, whichever this selection has. The connections are shared."""
+        return replace(self, members=tuple(self.site.hosts))
+
     def for_daemons(self) -> Hosts:
         """Return these hosts for steps that configure, start or stop daemons, which needs systemd.
 

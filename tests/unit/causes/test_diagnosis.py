@@ -18,6 +18,7 @@ from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.facts.system import ProgramPath, ReaderId
 from runbook.findings import Finding, Severity
+from runbook.remote.hosts import Hosts
 from runbook.site import Site
 
 ALL = "zookeeper, mesos_master, mesos_slave, marathon, docker"
@@ -64,7 +65,8 @@ def search(monkeypatch: pytest.MonkeyPatch, executions: list) -> Search:
 
     def run(*rules: Rule, workers: int = 0, how: Search = find_causes) -> Diagnosis:
         monkeypatch.setattr(diagnosis, "all_rules", lambda: rules)
-        return how(ClusterReading(site_of(workers), SimpleNamespace(reading=reading)))
+        hosts = SimpleNamespace(reading=reading, whole_site=lambda: hosts)
+        return how(ClusterReading(site_of(workers), hosts))
 
     return run
 
@@ -212,3 +214,9 @@ def test_a_value_is_quoted_in_a_command_within_a_hint() -> None:
     known = KnownCause("test.x", "x", hint="run `docker pull {image}` for {image}, then `{log}`", source="a test")
     hint = known.finding("node1", "", image="a;b", log="tail x").hint
     assert hint == "run `docker pull 'a;b'` for a;b, then `tail x`"
+
+
+def test_rules_reach_all_hosts_from_a_chapter_that_runs_on_some() -> None:
+    site = site_of()
+    with Hosts.of(site) as hosts, ClusterReading(site, hosts.only("node2")) as cluster:
+        assert [host.name for host in cluster.hosts] == ["node1", "node2", "node3"]
