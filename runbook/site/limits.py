@@ -6,6 +6,8 @@ LARGEST_JSON_FILE = 32 << 20
 """The largest size of a JSON file with apps, in bytes. A saved answer of Marathon has about 2 kB per app and task."""
 MOST_JSON_VALUES = 2_000_000
 """The largest number of values in a JSON file. Each takes about 200 bytes of memory, however short it is."""
+MOST_YAML_VALUES = 500_000
+"""The largest number of values in a YAML file: one for every eight bytes of the largest. Each takes about 400 bytes."""
 DEEPEST = 50
 """The largest depth of nested lists and mappings."""
 MOST_ALIASED = 100_000

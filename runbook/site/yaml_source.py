@@ -12,7 +12,7 @@ from typing import Any
 
 from runbook.errors import ParameterError
 from runbook.site import characters, yaml_libyaml
-from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, SMALLEST
+from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, MOST_YAML_VALUES, SMALLEST
 from runbook.site.source import Location, ParameterFile, as_location, read_text, unreadable
 from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode, too_deep
 
@@ -29,6 +29,9 @@ __all__ = [
     "parse_apps",
     "read_text",
 ]
+
+_BEFORE_A_VALUE = (",", "[", "{", *(mark + blank for mark in "-:?" for blank in " \t\r\n"))
+"""Counting these takes no memory, whereas the parsers need it for each value before they return any."""
 
 
 def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile:
@@ -63,6 +66,9 @@ def _is_template(key: YamlNode, value: YamlNode) -> bool:
 
 
 def _compose(text: str, path: Path) -> YamlNode | None:
+    if sum(map(text.count, _BEFORE_A_VALUE)) > MOST_YAML_VALUES:
+        message = f"more than {MOST_YAML_VALUES:,} values, counted by their punctuation"
+        raise unreadable(path, 0, message, "spread the apps over several files")
     if root := yaml_libyaml.compose(text):
         return root
     from runbook.site import yaml_ruamel  # its import takes longer than reading most files

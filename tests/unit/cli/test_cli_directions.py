@@ -90,6 +90,12 @@ def test_a_small_file_with_too_many_values_is_refused() -> None:
     assert "more than 2,000,000 values" in run("export compose a.json --to new")
 
 
+@pytest.mark.parametrize("value", ["1,", "- 1\n", "-\n", "a: 1\n"])
+def test_a_yaml_file_with_too_many_values_is_refused(value: str) -> None:
+    with pytest.raises(ParameterError, match="more than 500,000 values"):
+        Site.parse(value * (limits.MOST_YAML_VALUES + 1), Path("x.yml"))
+
+
 @pytest.mark.parametrize("character", "\x1b\u202e\u2028\u2067")
 def test_no_control_character_reaches_the_terminal_or_a_page(character: str) -> None:
     Path("a.json").write_text(json.dumps({**APP, "constraints": [["hostname", "CLUSTER", f"left{character}right"]]}))

@@ -242,6 +242,7 @@ def test_the_manual_states_the_limits() -> None:
         "size of an allowed signers file": f"{allowed_signers.LARGEST >> 20} MiB",
         "lists and mappings inside each other": f"{limits.DEEPEST}",
         "values in a JSON file": f"{limits.MOST_JSON_VALUES:,}",
+        "values in a YAML file": f"{limits.MOST_YAML_VALUES:,}",
         "what the aliases": f"{limits.MOST_ALIASED:,} values",
         "hosts of a site": f"{limits.MOST_HOSTS:,}",
         "apps of a site": f"{limits.MOST_APPS:,}",
