@@ -139,6 +139,7 @@ _CHINESE = PageTexts(
     result="结果",
     ended="会话已结束",
     record="记录位于 {}。重新加载页面可开始新会话。",
+    disconnected="runbook 已不再响应此页面，显示的内容可能已过时。可用 `runbook record show` 查看各操作的结果。",
     heading="站点 {} · 模式 {}：{} · 记录 {}",
     effects={"plan": "操作只显示将要做的更改", "apply": "操作经批准后执行"},
 )

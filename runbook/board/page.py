@@ -130,6 +130,7 @@ class BoardPage:
         return ipywidgets.VBox(
             [
                 ipywidgets.HTML(style() + style("runbook.board", "board.css")),
+                self._panel.connection,
                 row(self._heading, self._panel.end_button).add_class("rc-top"),
                 self._panel.ended,
                 html["ages"],

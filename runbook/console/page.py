@@ -117,6 +117,7 @@ class ConsolePage:
         return ipywidgets.VBox(
             [
                 ipywidgets.HTML(style()),
+                self._panel.connection,
                 row(self._heading, self._untagged, self._collect, self._panel.end_button).add_class("rc-top"),
                 self._panel.ended,
                 row(self._search, self._reload, self._state).add_class("rc-searching"),

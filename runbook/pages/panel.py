@@ -9,6 +9,7 @@ from functools import partial
 import ipywidgets
 
 from runbook.pages import markup
+from runbook.pages.connection import ConnectionWarning
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.pages.widgets import button, row, set_visible
@@ -18,7 +19,8 @@ from runbook.remote.gates.request import GateRequest
 class SessionPanel:
     """The widgets of one session. `lock` protects the widgets of the page; `end` is called to end the session.
 
-    `widget` has the question or the result, `log` the actions; `end_button` and `ended` belong at the top of the page.
+    `widget` has the question or the result, `log` the actions. `connection`, `end_button` and `ended` belong at the top
+    of the page.
     """
 
     def __init__(
@@ -40,6 +42,7 @@ class SessionPanel:
         self.actions, self.ended = ipywidgets.HTML(), ipywidgets.HTML()
         title = ipywidgets.HTML(markup.section(texts.actions))
         self.log = ipywidgets.VBox([title, self.actions]).add_class("rc-log")
+        self.connection = ConnectionWarning(texts.disconnected)
         self.end_button = button(texts.end, self._on_end, texts.end)
 
     def show(self) -> None:

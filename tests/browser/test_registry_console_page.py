@@ -198,6 +198,7 @@ def test_ctrl_c_names_the_running_action_and_a_second_one_does_not_cut_it_off(
         finally:
             slow.unlink()
         assert console.process.wait(60) == 0
+        expect(page.get_by_text("no longer answers")).to_be_visible()
     assert "1.0" not in tags(registry, "web/shop")
     history = record.history_of(console.records[0])
     assert (history.outcome, history.closed) == ("changed", True)
@@ -304,6 +305,7 @@ def test_a_killed_kernel_leaves_a_session_that_died(
         for path in Path("/proc").glob("[0-9]*")
         if path.is_dir() and kernel in _command(path) and "kernel_app" in _command(path)
     ]
+    expect(page.get_by_text("no longer answers")).to_be_hidden()
     killed.append(directory)
     os.kill(process, signal.SIGKILL)
     until(lambda: not Path(f"/proc/{process}").exists() or "Z" in _state(process))
@@ -311,6 +313,7 @@ def test_a_killed_kernel_leaves_a_session_that_died(
     assert (history.outcome, history.closed) == ("died", False)
     assert history.chapters[0].sections[-1].outcome == "died"
     assert sorted(tags(registry, "web/shop")) == ["1.0", "1.1", "stable"]
+    expect(page.get_by_text("no longer answers")).to_be_visible()
     page.close()
 
 
