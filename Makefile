@@ -53,6 +53,8 @@ environment: $(VENV)/.ready ## the Python environment in .venv, exactly as in re
 
 $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
 	$(call need,$(PYTHON):python3)
+	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))' || { \
+		echo "runbook needs Python 3.11 to 3.14, and $(PYTHON) is $$($(PYTHON) -V 2>&1): name another with PYTHON=" >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || { \
 		if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then apt-get -qq update; \
 			DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends python3-venv >/dev/null; \

@@ -4,6 +4,7 @@ The names here are the interface for steps, chapters and operations of your own 
 imported when it is first used: `import runbook` loads nothing else, and changes nothing in the process.
 """
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -48,6 +49,9 @@ if TYPE_CHECKING:
     from runbook.views.tables import Table as Table
 
 __version__ = "0.3.0"
+
+if sys.platform == "win32":  # every command would end with a traceback, for lack of fcntl or pwd
+    sys.exit("runbook does not run on Windows: install it on Linux, for instance in WSL 2")
 
 _PUBLIC = {
     "chapter": ("Chapter", "section"),

@@ -20,8 +20,9 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[3]
-PYTHONS = ["3.11.0", "3.12.0", "3.13.0"]
+PYTHONS = ["3.11.0", "3.12.0", "3.13.0", "3.14.0"]
 """The oldest of each minor version: what installs there installs on Debian 12 (3.11.2) and 13 (3.13.5), too."""
+OLD_PYTHON = "import sys; sys.version_info = (3, 9, 2)"
 EXTRAS = re.findall(r"--extra (\w+)", (ROOT / "Makefile").read_text(encoding="utf-8"))
 """The optional dependencies that `make lock` includes."""
 
@@ -77,3 +78,21 @@ def test_every_pin_can_be_installed(python: str, tmp_path: Path) -> None:
     target = ["--python-version", python, "--target", str(tmp_path / "target"), "-r", str(listed)]
     done = subprocess.run([*command, *target], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
+
+
+def test_another_python_is_refused_before_anything_is_installed(tmp_path: Path) -> None:
+    python = tmp_path / "python"
+    python.write_text(f'#!/bin/sh\n[ "$1" = -V ] && echo Python 3.9.2 || {sys.executable} -c "{OLD_PYTHON}; $2"\n')
+    python.chmod(0o755)
+    command = ["make", "environment", f"PYTHON={python}", f"VENV={tmp_path / 'venv'}"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    oldest, newest = (version.rpartition(".")[0] for version in (PYTHONS[0], PYTHONS[-1]))
+    assert f"runbook needs Python {oldest} to {newest}, and {python} is Python 3.9.2" in done.stderr
+    assert not (tmp_path / "venv").exists()
+
+
+def test_windows_is_refused_in_one_line() -> None:
+    program = "import sys; sys.platform = 'win32'; import runbook.cli"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert done.returncode == 1
+    assert done.stderr == "runbook does not run on Windows: install it on Linux, for instance in WSL 2\n"
