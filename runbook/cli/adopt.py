@@ -24,7 +24,9 @@ from runbook.errors import RunbookError
 )
 @click.option("--ca", type=FILE, help="CA of Marathon and Mesos, if they speak HTTPS.  [default: the public CAs]")
 @click.option(
+    "--to",
     "--output",
+    "output",
     type=FILE,
     default=Path("adopted.yml"),
     show_default=True,
@@ -58,7 +60,7 @@ def adopt(
     from runbook.secrets import redact_data
 
     if output.exists():
-        raise RunbookError(f"{output}: the file exists", "choose another --output")
+        raise RunbookError(f"{output}: the file exists", "choose another file with --to")
     access, addresses = Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), list(hosts)
     if ssh_config is not None:
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
@@ -86,4 +88,6 @@ def _write(files: Mapping[Path, str]) -> None:
         except OSError as error:
             for partial in created:
                 partial.unlink()
-            raise RunbookError(f"{path}: cannot be written: {error.strerror}", "choose another --output") from error
+            raise RunbookError(
+                f"{path}: cannot be written: {error.strerror}", "choose another file with --to"
+            ) from error

@@ -14,7 +14,9 @@ from runbook.errors import RecordError
 @click.command()
 @click.argument("record", type=DIRECTORY)
 @click.option("--gate", required=True, shell_complete=completion.gates, help="The gate at which the rollout waits.")
-@click.option("--plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest plan]")
+@click.option(
+    "--hash", "--plan", "plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest]"
+)
 @click.option("--sign", "key", metavar="KEY", help="An Ed25519 key: a file, `agent`, or agent:FINGERPRINT.")
 def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     """Approve a gate as the second person.
@@ -22,7 +24,7 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     RECORD is the record directory of the waiting rollout. Shows the plan that needs approval. With --sign, signs the
     plan so that the rollout continues. The key must be in the site's `allowed_signers` file.
 
-    --sign needs --plan as soon as the gate has had more than one plan in the record.
+    --sign needs --hash as soon as the gate has had more than one plan in the record.
     """
     import pandas as pd
 
@@ -30,7 +32,7 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     from runbook.views.tables import folded
 
     if plan is not None and len(plan) < SHORTEST:
-        raise click.BadParameter(f"expected at least {SHORTEST} characters, got {plan!r}", param_hint="'--plan'")
+        raise click.BadParameter(f"expected at least {SHORTEST} characters, got {plan!r}", param_hint="'--hash'")
     pending = PendingApproval.find(record, gate, plan)
     content = pending.content
     echo(f"gate {gate}: {content['question']}")
@@ -43,7 +45,7 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     if key is None:
         echo(f"to approve it, run: {signing}")
     elif plan is None and not pending.is_only_plan:
-        message = f"nothing was signed: the gate '{gate}' has had several plans, so --sign needs --plan"
+        message = f"nothing was signed: the gate '{gate}' has had several plans, so --sign needs --hash"
         raise RecordError(message, f"to approve the plan above, run: {signing}")
     else:
         echo(f"approved by {pending.sign(key)}")

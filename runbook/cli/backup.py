@@ -16,8 +16,10 @@ from runbook.cli.backup_pruning import backup_prune
 from runbook.cli.common import (
     DIRECTORY,
     FILE,
+    Decorator,
     combined,
     echo,
+    flag_of,
     print_json,
     showing_progress,
     site_argument,
@@ -53,6 +55,12 @@ saving_options = combined(
     click.option("--data", metavar="APPS", help="Also save the data directories of these apps."),
     click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB."),
 )
+
+
+def directory_option(released: str) -> Decorator:
+    """Return the option for the directory of the backups. `released` is its earlier name in this command."""
+    text = "The directory of the backups.  [default: backups.store of SITE]"
+    return click.option("--directory", released, type=DIRECTORY, help=text)
 
 
 def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
@@ -97,7 +105,7 @@ def _as_options(ctx: click.Context) -> Iterator[None]:
     """Report the problems of a notebook's parameters under the names that they have on the command line."""
     from runbook.site.arguments import NOTEBOOK
 
-    names = {item.name: item.opts[-1] for item in ctx.command.params}
+    names = {item.name: flag_of(item) for item in ctx.command.params}
 
     def renamed(problem: Problem) -> Problem:
         if problem.file != NOTEBOOK or problem.field not in names:
@@ -133,9 +141,7 @@ def backup() -> None:
 
 @backup.command("make")
 @site_argument
-@click.option(
-    "--to", "directory", type=DIRECTORY, help="The directory of the backups.  [default: backups.store of SITE]"
-)
+@directory_option("--to")
 @saving_options
 @click.option(
     "--mode",
@@ -187,7 +193,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     if options["directory"] is None:
         raise click.UsageError("Missing argument 'DIR|SITE'.")
     idle = given_options(ctx, options.keys() - {"directory", "backup", "identities", "signers", "as_json"})
-    if flags := [option.opts[-1] for option in ctx.command.params if option.name in idle]:
+    if flags := [flag_of(option) for option in ctx.command.params if option.name in idle]:
         raise click.UsageError(f"{flags[0]} needs --restore")
     store = open_store(options["directory"], options["identities"])
     signers = AllowedSigners.load(options["signers"]) if options["signers"] else None
@@ -229,7 +235,9 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
 @backup.command("extract")
 @store_argument
 @click.option("--to", "target", type=DIRECTORY, required=True, help="A directory that does not exist yet.")
-@click.option("--part", default="parameters", show_default=True, help="The part whose files are written.")
+@click.option(
+    "--only", "--part", "part", metavar="PART", default="parameters", show_default=True, help="The part to write."
+)
 @backup_option
 @identity_option
 @signers_option

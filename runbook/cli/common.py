@@ -163,6 +163,23 @@ def combined(*options: Decorator) -> Decorator:
     return decorate
 
 
+def names_option(*flags: str, help: str, metavar: str = "NAMES") -> Decorator:
+    """Return an option for several names: with commas, repeated, or both. The command gets them as a tuple."""
+
+    def split(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> tuple[str, ...]:
+        names = tuple(name.strip() for text in texts for name in text.split(","))
+        if "" in names:  # an empty variable must not select everything
+            raise click.BadParameter("a name is empty")
+        return names
+
+    return click.option(*flags, metavar=metavar, multiple=True, callback=split, help=help)
+
+
+def flag_of(parameter: click.Parameter) -> str:
+    """Return the name of an option in messages: its first long one. Those after it are of earlier releases."""
+    return next((flag for flag in parameter.opts if flag.startswith("--")), parameter.opts[0])
+
+
 def mode_option(help: str, *modes: str) -> Decorator:
     """Return the option `--mode` of a command that supports `plan` and other modes."""
     return click.option("--mode", type=click.Choice(["plan", *modes]), default="plan", show_default=True, help=help)

@@ -86,7 +86,7 @@ record_options = combined(
     cell_timeout_option,
 )
 chapter_options = combined(
-    click.option("--chapters", metavar="LIST", help="Chapters to run, for instance 1 or 0-3 or 0,2-4."),
+    click.option("--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges."),
     click.option("--from", metavar="NUMBER", help="First chapter or section to run."),
     click.option("--to", metavar="NUMBER", help="Last chapter or section to run."),
 )
@@ -179,7 +179,7 @@ def fleet_operate(ctx: click.Context, /, name: str | None, parameters: dict[str,
 
 
 @fleet.command("backup")
-@click.option("--to", "directory", metavar="DIR", help="Save each site to DIR/SITE, on the machine that runs it.")
+@click.option("--directory", "--to", metavar="DIR", help="Save each site to DIR/SITE, on the machine that runs it.")
 @saving_options
 @site_options
 @record_options
@@ -189,7 +189,7 @@ def fleet_backup(ctx: click.Context, /, directory: str | None, **_: Any) -> None
 
     def options() -> dict[str, Any]:
         if directory is None:
-            raise click.UsageError("Missing option '--to'.")
+            raise click.UsageError("Missing option '--directory'.")
         texts = texts_of(ctx, "backup") | {"directory": os.path.join(directory, "{site}")}
         return _operation(ctx, "backup", "apply", texts)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import site_argument
+from runbook.cli.common import names_option, site_argument
 
 
 @click.group()
@@ -16,9 +16,7 @@ def images() -> None:
 
 @images.command("save")
 @site_argument
-@click.option(
-    "--only", "names", metavar="NAME", multiple=True, help="Save only this image (its key in SITE); may be repeated."
-)
+@names_option("--images", "--only", "names", help="Save only these images, by their keys in SITE.")
 @click.option("--no-pull", is_flag=True, help="Save images that this machine's Docker already has; do not pull.")
 def images_save(site: Path, names: tuple[str, ...], no_pull: bool) -> None:
     """Pull the images of SITE and save them as archives.

@@ -24,6 +24,7 @@ from runbook.cli.common import (
     cut_off,
     echo,
     json_option,
+    names_option,
     point_in_time,
     print_json,
     print_table,
@@ -75,7 +76,7 @@ outputs_argument = click.argument(
     metavar="TEXT",
     help="Only records with this outcome, for instance drift or 'would change'.",
 )
-@click.option("--host", help="Only records in which steps ran on this host.")
+@names_option("--hosts", "--host", help="Only records in which steps ran on one of these hosts.")
 @click.option(
     "--since",
     type=point_in_time,
@@ -151,11 +152,11 @@ def _text(value: object) -> str:
 
 @click.command("show")
 @click.argument("record", type=record_path, shell_complete=completion.records)
-@click.option("--host", help="Only steps on this host.")
+@names_option("--hosts", "--host", help="Only steps on these hosts.")
 @click.option("--changed", is_flag=True, help="Only what was changed, would be changed, or differs.")
 @click.option("--failed", is_flag=True, help="Only what failed.")
 @json_option
-def show_record(record: Path, host: str | None, changed: bool, failed: bool, as_json: bool) -> None:
+def show_record(record: Path, hosts: tuple[str, ...], changed: bool, failed: bool, as_json: bool) -> None:
     """Show what happened in RECORD: sections, steps with their differences, checks, gates.
 
     RECORD is a directory, the name of a record in outputs, a unique prefix of that name, or "last".
@@ -163,7 +164,7 @@ def show_record(record: Path, host: str | None, changed: bool, failed: bool, as_
     from runbook.records import record as records
     from runbook.records.terminal import Selection, data, lines
 
-    history, selection = records.history_of(record), Selection(host, changed, failed)
+    history, selection = records.history_of(record), Selection(hosts, changed, failed)
     if as_json:
         print_json(data(history, selection))
         return

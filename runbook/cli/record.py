@@ -129,7 +129,7 @@ def _audit(site: Path, outputs: Path) -> AnchorAudit:
 @record.command("sign")
 @click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
 @click.option(
-    "--key", "--sign", metavar="KEY", help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]"
+    "--sign", "--key", "key", metavar="KEY", help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]"
 )
 def record_sign(directory: Path, key: str | None) -> None:
     """Add a signature to the closed record RECORD."""

@@ -9,6 +9,7 @@ import click
 
 from runbook.cli.backup import (
     backup_option,
+    directory_option,
     identity_option,
     of_site_option,
     run_operation,
@@ -22,9 +23,7 @@ from runbook.cli.running import record_options
 
 @click.command()
 @site_argument
-@click.option(
-    "--from", "directory", type=DIRECTORY, help="The directory of the backups.  [default: backups.store of SITE]"
-)
+@directory_option("--from")
 @backup_option
 @click.option(
     "--before",
@@ -47,7 +46,7 @@ from runbook.cli.running import record_options
     metavar="NAME",
     help="Restore beside the live data: the selected tables into this new database, or the data to this new path.",
 )
-@click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --from]")
+@click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --directory]")
 @mode_option(
     "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
 )

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import DIRECTORY, FILE, mode_option, site_argument, ssh_config_option
+from runbook.cli.common import DIRECTORY, FILE, flag_of, mode_option, names_option, site_argument, ssh_config_option
 from runbook.cli.running import given_options
 
 KNOWN_HOSTS = "~/.ssh/known_hosts"
@@ -52,9 +52,7 @@ def open(
 @click.command()
 @click.argument("directory", type=DIRECTORY)
 @click.option("--name", help="Name of the cluster and of its parameter file.  [default: the name of DIRECTORY]")
-@click.option(
-    "--host", "hosts", metavar="[NAME=]ADDRESS", multiple=True, help="A host of the cluster; repeat it for each host."
-)
+@names_option("--hosts", "--host", metavar="[NAME=]ADDRESS,…", help="The hosts of the cluster; may be repeated.")
 @click.option("--user", help="User for SSH.  [default: as in --ssh-config, or root]")
 @ssh_config_option
 @click.option("--known-hosts", metavar="FILE", help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]")
@@ -79,7 +77,7 @@ def init(
 ) -> None:
     """Create a working directory: notebooks, parameters and a place for records.
 
-    In a terminal, prompts for the hosts and their login if --host is missing.
+    In a terminal, prompts for the hosts and their login if --hosts is missing.
     """
     from runbook.site.ssh_config import read_config
     from runbook.workspace import layout
@@ -95,7 +93,7 @@ def init(
 
     interactive = sys.stdin.isatty()
     if not hosts and not interactive:
-        raise click.UsageError("name the hosts with --host")
+        raise click.UsageError("name the hosts with --hosts")
     name = name or re.sub(r"[^a-z0-9]+", "-", directory.absolute().name.lower()).strip("-") or "mine"
     if not hosts:
         hosts = tuple(click.prompt("Addresses of the hosts, separated by blanks").split())
@@ -113,7 +111,7 @@ def _write_timers(directory: Path, site: Path) -> None:
 
     ctx = click.get_current_context()
     others = given_options(ctx, ctx.params.keys() - {"directory", "timers"})
-    if flags := [option.opts[-1] for option in ctx.command.params if option.name in others]:
+    if flags := [flag_of(option) for option in ctx.command.params if option.name in others]:
         raise click.UsageError(f"--timers takes all from SITE: remove {', '.join(flags)}")
     for line in timers.write(directory, site):
         click.echo(line)

@@ -36,7 +36,7 @@ SHORTEST = 8
 
 def command(directory: Path, gate: str, plan: str) -> str:
     """Return the command that shows one plan. With `--sign KEY` it approves that plan and no other."""
-    return shlex.join(["runbook", "approve", str(directory), "--gate", gate, "--plan", plan[:16]])
+    return shlex.join(["runbook", "approve", str(directory), "--gate", gate, "--hash", plan[:16]])
 
 
 @dataclass(frozen=True)
@@ -148,7 +148,7 @@ class PendingApproval:
         Without `plan`, return the newest such plan. Raises RecordError if there is none, or `plan` names several.
         """
         pending = [item for item in cls._all(directory, gate) if len(item.envelope.signatures) == 1]
-        hint = "copy RECORD, --gate and --plan from the output of the waiting rollout"
+        hint = "copy RECORD, --gate and --hash from the output of the waiting rollout"
         if plan is not None:
             pending = [item for item in pending if item.content["plan"].startswith(plan)]
             if len(pending) > 1:

@@ -23,20 +23,23 @@ HOSTS = 12
 
 @dataclass(frozen=True)
 class Selection:
-    """What is shown: everything, or only what happened on a host, what changed, or what failed."""
+    """What is shown: everything, or only what happened on some hosts, what changed, or what failed."""
 
-    host: str | None = None
+    hosts: tuple[str, ...] = ()
     changed: bool = False
     failed: bool = False
 
     def includes(self, event: Entry, section: SectionHistory) -> bool:
         """Return whether a step, check or gate is shown. Checks and gates concern all hosts."""
-        if self.host is not None and event["event"] == "step" and event["host"] != self.host:
+        if event["event"] == "step" and not self._has(event["host"]):
             return False
         if not (self.changed or self.failed):
             return True
         kind = kind_of(event, section.mode)
         return (self.changed and kind == "changed") or (self.failed and kind == "failed")
+
+    def _has(self, host: str) -> bool:
+        return not self.hosts or host in self.hosts
 
     def of(self, section: SectionHistory) -> SelectedEvents | None:
         """Return what is shown of a section; None if the section itself is left out."""
@@ -44,7 +47,7 @@ class Selection:
             [event for event in events if self.includes(event, section)]
             for events in (section.steps, section.checks, section.gates)
         )
-        unknown = [(host, label) for host, label in section.unknown if self.host in (None, host)]
+        unknown = [(host, label) for host, label in section.unknown if self._has(host)]
         if steps or checks or gates or unknown or self == Selection():
             return SelectedEvents(steps, checks, gates, unknown)
         return None

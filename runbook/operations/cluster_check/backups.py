@@ -26,7 +26,7 @@ from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import ProofResult, proofs_of, refuted
 from runbook.wording import first, plural
 
-MAKE = "run: runbook backup SITE (with --to DIR unless backups.store is set)"
+MAKE = "run: runbook backup SITE (with --directory DIR unless backups.store is set)"
 PROVE = "run: runbook backup verify DIR --restore SITE"
 LOSS_REPORTED = timedelta(days=7)
 """How long lost content is reported. It may have been removed on purpose, so the warning must end."""

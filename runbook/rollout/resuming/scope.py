@@ -194,4 +194,5 @@ EVERYTHING = Scope()
 
 
 def _problem(name: str, message: str, hint: str) -> Problem:
-    return Problem(COMMAND_LINE, 0, f"--{name.replace('_', '-')}", message, hint)
+    option = "--parallel" if name == "max_concurrency" else f"--{name.replace('_', '-')}"  # records keep the old key
+    return Problem(COMMAND_LINE, 0, option, message, hint)

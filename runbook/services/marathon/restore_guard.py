@@ -24,7 +24,7 @@ UNFINISHED = "runbook-restoring"
 """The child of `marathon.zk_path` that exists while a restore has written only a part of the znodes."""
 DROP_IN = "/etc/systemd/system/marathon.service.d/runbook-restoring.conf"
 CLAIM = "Marathon's state is not half restored"
-HINT = "keep Marathon stopped, and run that restore again: runbook restore SITE --from DIR --only znodes"
+HINT = "keep Marathon stopped, and run that restore again: runbook restore SITE --directory DIR --only znodes"
 
 
 @dataclass(frozen=True)

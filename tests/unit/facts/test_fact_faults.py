@@ -155,7 +155,7 @@ ANSWERS = {
 """The faults that a working program shows too, as an answer."""
 FAULTS = {
     "fails": "echo 'out of luck' >&2; exit 1",
-    "hangs": "exec sleep 60",
+    "hangs": "exec sleep 5",
     "is silent": "exit 0",
     "babbles": "echo {",
 }

@@ -355,7 +355,7 @@ def _replaces_state(plan: RestorePlan) -> bool:
 
 def _require_framework(state: ClusterState, saved: str | None, current: str | None) -> None:
     """Raise StepFailed if Marathon cannot return under the saved framework id, or would leave tasks behind."""
-    hint = "restore the apps instead, through Marathon's API: runbook restore SITE --from DIR --only apps"
+    hint = "restore the apps instead, through Marathon's API: runbook restore SITE --directory DIR --only apps"
     if saved in {framework.id for framework in state.completed_frameworks}:
         raise StepFailed(f"Mesos has removed the framework {saved} of the backup, and refuses its id", hint)
     named = {framework.id for framework in state.frameworks if framework.name == "marathon"}
