@@ -49,6 +49,7 @@ def rollout(site_file: Path, *options: str) -> Journal:
     return journal
 
 
+@pytest.mark.operations
 def test_nine_chapters_are_verified(lab: Lab, ask: Ask, operate: Operate, behind: Path) -> None:
     with firewalled(lab, ask):
         journal = rollout(behind, "--mode", "verify")

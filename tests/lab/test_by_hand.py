@@ -29,6 +29,8 @@ from runbook.services.overview import preflight
 from runbook.services.overview.chapter import Overview
 from runbook.site import Site
 
+pytestmark = pytest.mark.operations
+
 RUNBOOK = str(Path(sys.executable).parent / "runbook")
 SCRIPT = Path(__file__).with_name("by_hand.sh").read_text()
 EXISTING = "test2"
@@ -139,7 +141,6 @@ def passwords(site: Site) -> list[str]:
     return [site.mysql.root_password.resolve().reveal(), site.mysql.password.resolve().reveal()]
 
 
-@pytest.mark.operations
 def test_adopt_names_the_mistakes_of_the_document(by_hand: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:
     before = {node.name: state(ask, node) for node in lab.nodes}
     access = Access(by_hand.ssh.user, by_hand.ssh.port, by_hand.ssh.key, by_hand.ssh.known_hosts)

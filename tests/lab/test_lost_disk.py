@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pyrage
+import pytest
 from asking import Ask, wait_for
 from bastion import firewalled
 from chapters import Operate, changed, is_settled
@@ -22,6 +23,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.site import Site
 from runbook.store import Identities, Store
+
+pytestmark = pytest.mark.operations
 
 REBUILT = "rpm -q --qf '%{BUILDHOST}\n' mesos docker-engine"
 
