@@ -161,7 +161,8 @@ def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: Hos
             failure = next((cause for cause in known[kind] if cause.pattern and cause.pattern.search(line)), None)
             if failure is None or (moment := _moment(clock, lines[max(0, position - FRAMES) : position + 1])) is None:
                 continue
-            hint = in_general(failure.hint, {"host": host, **(paths if kind == "zookeeper" else {})})
+            known_paths = paths if kind == "zookeeper" else {}
+            hint = in_general(failure.hint, {"host": host, "program": program, **known_paths})
             files = by_cause.setdefault((kind, failure.cause), {})
             incident = files.setdefault(source.name, Incident(host, program, failure, source.name, hint))
             incident.times.append(moment)

@@ -77,7 +77,7 @@ NOT_EXECUTABLE = KnownCause(
 NOT_AT_BOOT = KnownCause(
     "daemon.not-at-boot",
     "a reboot would leave the daemon down",
-    hint="{how}; that restarts nothing",
+    hint="{how}; that restarts {restarted}",
     on_host="systemctl enable {unit}",
     source="d2iq-archive/marathon-pkg#24; Docker's 'Start containers automatically'",
     kind=Kind.RISK,
@@ -181,14 +181,15 @@ def at_boot(daemon: HostDaemon) -> Iterator[Finding]:
     if daemon.process is None or not (evidence := daemon.why_not_at_boot()):
         return
     if daemon.container:
-        finding = daemon.finding(NOT_AT_BOOT, evidence, how="let Docker start the container, and enable Docker's unit")
+        how = "let Docker start the container, and enable Docker's unit"
+        finding = daemon.finding(NOT_AT_BOOT, evidence, how=how, restarted="nothing")
         update = f"docker update --restart always {shlex.quote(daemon.container.name)}"
         yield replace(finding, command=f"{update} && systemctl enable docker")
     elif daemon.unit is None:
         how = f"set {daemon.role}.start_at_boot: true in the parameters, and run chapter {daemon.chapter}"
-        yield daemon.then_start(daemon.finding(NOT_AT_BOOT, evidence, how=how))
+        yield daemon.then_start(daemon.finding(NOT_AT_BOOT, evidence, how=how, restarted="one member at a time"))
     else:
-        finding = daemon.finding(NOT_AT_BOOT, evidence, how=f"enable the unit {daemon.unit_name}")
+        finding = daemon.finding(NOT_AT_BOOT, evidence, how=f"enable the unit {daemon.unit_name}", restarted="nothing")
         if daemon.unit.load == "masked":
             finding = replace(finding, command=f"{_unmask(daemon)} && {finding.command}")
         yield finding

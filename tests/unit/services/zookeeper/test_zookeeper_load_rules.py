@@ -82,5 +82,6 @@ def test_the_members_that_a_reboot_leaves_down() -> None:
     assert reading.found(rule, "node1") == []
     (finding,) = reading.found(rule, "node2")
     assert "zookeeper.start_at_boot: true" in finding.hint
+    assert finding.hint.endswith("restarts one member at a time")
     with pytest.raises(FactUnknown, match="it hangs"):
         reading.found(rule, "node3")
