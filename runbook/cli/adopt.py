@@ -67,7 +67,7 @@ def adopt(
         access, addresses = access.configured(ssh_config, hosts, left_out)
     adoption = read(addresses, access, output)
     _write(adoption.files)
-    command = f"runbook rollout {output} --mode verify" if adoption.services.can_verify else f"runbook status {output}"
+    command = f"runbook verify {output}" if adoption.services.can_verify else f"runbook status {output}"
     if as_json:
         print_json(redact_data({**adoption.as_data(), "next": command}))
     else:

@@ -28,6 +28,6 @@ def new(kind: str, name: str, notebooks: Path | None) -> None:
     module, notebook = write(notebooks or upwards("notebooks"), name)
     click.echo(f"created {os.path.relpath(module)} and {os.path.relpath(notebook)}")
     if kind == "chapter":
-        click.echo(f"next: runbook rollout SITE --chapters {Notebook(notebook).number} --mode plan")
+        click.echo(f"next: runbook plan SITE --chapters {Notebook(notebook).number}")
     else:
         click.echo(f"next: runbook operate {name} SITE -p hosts=NAME --mode plan")

@@ -85,7 +85,7 @@ outputs_argument = click.argument(
 )
 @click.option("--text", help="Only records whose steps, checks, notes or errors contain this text.")
 @json_option
-def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any) -> None:
+def list_records(outputs: Path, as_json: bool, hosts: Sequence[str], text: str | None, **criteria: Any) -> None:
     """List the records in OUTPUTS, oldest first.  [default: outputs]"""
     import msgspec
 
@@ -95,6 +95,8 @@ def list_records(outputs: Path, as_json: bool, text: str | None, **criteria: Any
     # The row of an open record has the outcome that it would get if it were closed now, which is usually `died`.
     rows = [row if row.closed else msgspec.structs.replace(row, outcome="") for row in index.rows(outputs)]
     rows = [row for row in rows if listing.matches(row, **criteria)]
+    if hosts:
+        rows = [row for row in rows if any(listing.matches(row, host=host) for host in hosts)]
     if text is not None:
         rows = [row for row in rows if listing.contains(outputs / row.record, text)]
     if as_json:
@@ -164,7 +166,7 @@ def show_record(record: Path, hosts: tuple[str, ...], changed: bool, failed: boo
     from runbook.records import record as records
     from runbook.records.terminal import Selection, data, lines
 
-    history, selection = records.history_of(record), Selection(hosts, changed, failed)
+    history, selection = records.history_of(record), Selection(hosts or None, changed, failed)
     if as_json:
         print_json(data(history, selection))
         return

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -145,14 +145,14 @@ def matches(
     site: str | None = None,
     mode: str | None = None,
     outcome: str | None = None,
-    hosts: Collection[str] = (),
+    host: str | None = None,
     since: datetime | None = None,
 ) -> bool:
     """Return whether a record meets all criteria that are given. One that cannot be read meets none."""
     given = {"site": site, "mode": mode, "outcome": outcome}
     return (
         all(value in (None, getattr(row, name)) for name, value in given.items())
-        and (not hosts or any(host in row.hosts for host in hosts))
+        and (host is None or host in row.hosts)
         and (since is None or bool(row.started and datetime.fromisoformat(row.started) >= since))
     )
 

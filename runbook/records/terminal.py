@@ -23,9 +23,12 @@ HOSTS = 12
 
 @dataclass(frozen=True)
 class Selection:
-    """What is shown: everything, or only what happened on some hosts, what changed, or what failed."""
+    """What is shown: everything, or only what happened on some hosts, what changed, or what failed.
 
-    hosts: tuple[str, ...] = ()
+    host: one name, or several.
+    """
+
+    host: str | tuple[str, ...] | None = None
     changed: bool = False
     failed: bool = False
 
@@ -39,7 +42,9 @@ class Selection:
         return (self.changed and kind == "changed") or (self.failed and kind == "failed")
 
     def _has(self, host: str) -> bool:
-        return not self.hosts or host in self.hosts
+        if isinstance(self.host, tuple):
+            return host in self.host
+        return self.host in (None, host)
 
     def of(self, section: SectionHistory) -> SelectedEvents | None:
         """Return what is shown of a section; None if the section itself is left out."""

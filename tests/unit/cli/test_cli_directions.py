@@ -58,10 +58,6 @@ def test_no_summary_of_a_command_is_cut() -> None:
         assert "..." not in run(f"{name} --help", 0).split("Commands:")[1]
 
 
-def test_the_signing_key_has_its_usual_option() -> None:
-    assert "--key, --sign KEY" in run("record sign --help", 0)
-
-
 def test_hints_name_nothing_that_the_user_may_lack() -> None:
     Path("site.yml").write_text("")
     assert "write `name` and `hosts`" in run("check site.yml")

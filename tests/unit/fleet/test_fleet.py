@@ -91,7 +91,7 @@ def test_a_directory_has_its_sites_in_any_case_and_no_example(tmp_path: Path) ->
         ("scheduler tcp://0.0.0.0:8786", "has no TLS"),
         ("worker tcp://192.0.2.1:8786", "has no TLS"),
         ("worker tcp://127.0.0.1:9 --listen 0.0.0.0:9", "--listen: tcp://0.0.0.0:9 has no TLS"),
-        ("backup sites", "Missing option '--to'"),
+        ("backup sites", "Missing option '--directory'"),
         ("operate nothing sites", "there is no operation 'nothing'"),
         (f"backup sites --to b --notebooks {ROOT}/notebooks", "sites/b.yml: recipients: a backup contains secrets"),
         (f"apply sites --chapters 0-1 --notebooks {ROOT}/notebooks", "b.yml:2: hosts: no host has the role zookeeper"),

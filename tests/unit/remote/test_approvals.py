@@ -121,13 +121,13 @@ def waiting_plan(record: Path, host: str) -> str:
 
 def test_signature_is_for_the_plan_that_was_read(record: Path, emitted: list[events.Event]) -> None:
     bob, read = str(record.parent / "bob"), waiting_plan(record, "node1")
-    command = f"runbook approve {record} --gate {GATE} --plan {read[:16]} --sign KEY"
+    command = f"runbook approve {record} --gate {GATE} --hash {read[:16]} --sign KEY"
     assert command in approve(record)[1]
     assert any(command in event.get("text", "") for event in emitted)
     newer = waiting_plan(record, "node2")
 
     status, refused = approve(record, "--sign", bob)
-    assert (status, "--sign needs --plan" in refused) == (1, True)
+    assert (status, "--sign needs --hash" in refused) == (1, True)
     assert [approve(record, "--plan", plan, "--sign", bob)[0] for plan in ("", "0" * 16)] == [2, 1]
     assert approve(record, "--plan", read[:8], "--sign", bob)[0] == 0
     assert approve(record, "--sign", bob)[0] == 1  # one plan waits, but it is not the one that was read

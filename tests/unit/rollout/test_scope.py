@@ -60,7 +60,8 @@ def test_options_lead_to_a_scope_and_back() -> None:
     [("from", "four"), ("to", "4."), ("max_errors", "-1"), ("max_errors", "101%"), ("max_concurrency", "many")],
 )
 def test_wrong_options_are_refused(name: str, value: str) -> None:
-    with pytest.raises(ParameterError, match=rf"--{name.replace('_', '-')}: expected .*, got '{value}'"):
+    option = {"max_errors": "max-errors", "max_concurrency": "parallel"}.get(name, name)
+    with pytest.raises(ParameterError, match=rf"--{option}: expected .*, got '{value}'"):
         Scope.of_options({name: value})
 
 
