@@ -19,6 +19,7 @@ from chapters import Open, changed
 from rehearsal import Lab
 from runbook.causes import ClusterReading
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
+from runbook.services.common.zookeeper_session import session_of
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
@@ -182,6 +183,8 @@ def test_the_hint_for_files_of_root_lets_it_start(open_chapter: Open, variant: V
 
 def test_the_hint_for_an_empty_log_in_data_log_dir(open_chapter: Open, variant: Variant, lab: Lab, ask: Ask) -> None:
     file, node = variant(), lab.nodes[2]
+    with session_of(Site.load(file)) as zookeeper:  # no data is set aside in favour of an empty ensemble
+        zookeeper.ensure_path("/data/that/the/others/have")
     ask(node, f"systemctl stop zookeeper; mkdir -p {TXNS}/version-2; mv {DATA}/version-2/log.* {TXNS}/version-2")
     ask(node, f": > {TXNS}/version-2/log.f00000001; chown -R second {TXNS}; echo dataLogDir={TXNS} >> {CONF}/zoo.cfg")
     chapter = open_chapter(ZooKeeper, "verify", file)
