@@ -57,7 +57,7 @@ class Job:
                 (os.POSIX_SPAWN_OPEN, 1, self.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o640),
                 (os.POSIX_SPAWN_DUP2, 1, 2),
             ],
-            setsid=True,
+            setpgroup=0,  # conda-forge's Python lacks `setsid`
             setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),  # Python ignores them
         )
 
