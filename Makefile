@@ -128,6 +128,11 @@ example: lab ## renew the record in outputs/example; recreates the lab's nodes, 
 	$(call need,unshare:util-linux mount hostname)
 	$(BIN)/python -m docs.example
 
+.PHONY: transcripts
+transcripts: lab ## renew the output in the guides, or in PAGES; recreates the lab's nodes, which lose their data
+	$(call need,unshare:util-linux mount hostname age createrepo_c:createrepo-c openssl ssh-keygen:openssh-client)
+	$(BIN)/python -m docs.transcripts $(PAGES)
+
 .PHONY: open
 open: environment ## JupyterLab on copies of the notebooks, with a start page and a record
 	$(BIN)/runbook open $(SITE)

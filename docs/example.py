@@ -62,16 +62,18 @@ def prepare(home: Path, lab: LabDirectory, site_file: Path) -> None:
     (home / "parameters" / "lab.yml").write_text(text.replace(f"name: {lab.site}\n", "name: lab\n"), encoding="utf-8")
 
 
-def roll_out(home: Path, *options: str) -> Path:
-    """Run a rollout in `home`, which it sees as `HOME`, without the user's settings. Return its record."""
+def entering(home: Path, *command: str) -> tuple[list[str], dict[str, str]]:
+    """Return the arguments and the environment that run a command in `home`, which it sees as `HOME`."""
     enter = f'mount --bind "$0" {HOME} && cd {HOME} && hostname {MACHINE} && exec "$@"'
-    command = [Path(sys.executable).with_name("runbook"), "rollout", "parameters/lab.yml", *options]
-    subprocess.run(
-        ["unshare", "--mount", "--uts", "sh", "-c", enter, home, *command],
-        env={"PATH": os.environ["PATH"], "HOME": HOME, "LANG": "C.UTF-8"},
-        stdin=subprocess.DEVNULL,
-        check=True,
-    )
+    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+    arguments = ["unshare", "--mount", "--uts", "sh", "-c", enter, str(home), *command]
+    return arguments, {"PATH": path, "HOME": HOME, "LANG": "C.UTF-8"}
+
+
+def roll_out(home: Path, *options: str) -> Path:
+    """Run a rollout in `home`, without the user's settings. Return its record."""
+    command, environment = entering(home, "runbook", "rollout", "parameters/lab.yml", *options)
+    subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=True)
     return record.all_of(home / "outputs")[-1]
 
 

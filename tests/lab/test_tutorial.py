@@ -86,12 +86,11 @@ def outcome(record: Path) -> str:
 
 
 def test_the_tutorial(terminal: Terminal, site: Site) -> None:
-    first, again, (path, status), (damage, verify), (plan, repair), (touch, gated), (lab,), own, (check,) = BLOCKS
+    (rollout,), (path, status), (damage, verify), (plan,), (repair,), (touch, gated), (lab,), own, (check,) = BLOCKS
 
-    assert first == again
-    record = terminal.record(*first)
+    record = terminal.record(rollout)
     if Journal.of(record).steps("changed"):  # otherwise this was the second rollout of the shared cluster already
-        record = terminal.record(*again)
+        record = terminal.record(rollout)
     assert (record / "report.html").is_file()
     assert Journal.of(record).steps("changed").keys() == set()
 

@@ -25,7 +25,7 @@ pytestmark = [
 ]
 
 PAGE = (Path(__file__).parents[3] / "docs/how-to/export-the-apps.md").read_text()
-(APP,), (DECISIONS, PATCH), (EXPORT, APPLY, _), (*_, APPLIED) = (
+(APP,), (DECISIONS, PATCH), (EXPORT, _, APPLY, _), (*_, APPLIED) = (
     re.findall(rf"(?s)```{language}\n(.*?)```", PAGE) for language in ("json", "yaml", "sh", "text")
 )
 TOLERATIONS = [{"key": "public", "operator": "Exists"}]

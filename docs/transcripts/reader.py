@@ -1,0 +1,105 @@
+"""Someone who follows a page on the lab, in a working directory that is also the home directory."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import subprocess
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pexpect
+import yaml
+
+from docs import example
+from docs.transcripts.page import Page
+from rehearsal import Lab
+from rehearsal.waiting import until
+from runbook.services.overview.status import ClusterStatus
+from runbook.site import Site
+
+LONGEST = 1800
+"""Seconds that a command may take."""
+
+
+def move_in(home: Path, lab: Lab) -> None:
+    """Make a new `home`, with the lab's SSH keys, and its parameters both as `lab.yml` and as `mine.yml`."""
+    if home.exists():
+        shutil.rmtree(home)
+    (home / ".ssh").mkdir(parents=True)
+    example.prepare(home, lab.directory, lab.site_file)
+    shutil.copy(home / ".lab/keys/id_ed25519", home / ".ssh")
+    public = subprocess.check_output(["ssh-keygen", "-y", "-f", home / ".ssh/id_ed25519"])
+    (home / ".ssh/id_ed25519.pub").write_bytes(public)
+    (home / ".ssh/known_hosts").symlink_to("../.lab/known_hosts")
+    parameters = (home / "parameters/lab.yml").read_text(encoding="utf-8")
+    (home / "parameters/mine.yml").write_text(parameters.replace("name: lab\n", "name: mine\n"), encoding="utf-8")
+
+
+@dataclass(frozen=True)
+class Reader:
+    """Runs the blocks of `page` in `home`, and writes their output into the page."""
+
+    page: Page
+    home: Path
+    lab: Lab
+
+    @property
+    def site_file(self) -> Path:
+        return self.home / "parameters" / "mine.yml"
+
+    def follow(
+        self, containing: str, *, status: int = 0, instead: Mapping[str, str] | None = None, answer: str = ""
+    ) -> None:
+        """Run a block, and show its output. `instead` replaces texts in it; the rest is as in `run`."""
+        script = self.page.code(containing)
+        for written, meant in (instead or {}).items():
+            script = script.replace(written, meant)
+        output = self.run(script, status=status, answer=answer)
+        self.page.show(containing, re.sub(r"(?<=\?token=)\S+", "…", output))
+
+    def run(self, script: str, *, status: int = 0, answer: str = "") -> str:
+        """Return the output of a script, which must exit with `status`. An `answer` is typed at each gate."""
+        command, environment = example.entering(self.home, "bash", "-ec", f"exec 2>&1\n{script}")
+        print(f"$ {script.strip()}", flush=True)
+        if answer:
+            events = {r"Type yes or no[^\n]*: ": f"{answer}\n"}
+            environment["TERM"] = "dumb"
+            output, ended = pexpect.run(
+                shlex.join(command), LONGEST, withexitstatus=True, events=events, env=environment, encoding="utf-8"
+            )
+        else:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
+            done = subprocess.run(command, env=environment, text=True, timeout=LONGEST, check=False, **streams)
+            output, ended = done.stdout, done.returncode
+        print(output, flush=True)
+        if ended != status:
+            raise SystemExit(f"{self.page.path}: the exit status is {ended}, expected {status}")
+        return output
+
+    def declare(self, values: str | Mapping[str, Any]) -> None:
+        """Add values to `mine.yml`. A text names a block of the page that has them."""
+        if isinstance(values, str):
+            values = yaml.safe_load(self.page.code(values))
+        parameters = yaml.safe_load(self.site_file.read_text(encoding="utf-8"))
+        self.site_file.write_text(yaml.safe_dump(_merged(parameters, values), sort_keys=False), encoding="utf-8")
+
+    def on(self, node: str, script: str) -> None:
+        """Run a script on a node, as a person or a fault would."""
+        output = self.lab.exec(self.lab.node(node), script)
+        if output.status != 0:
+            raise SystemExit(f"{node}: {script}: {output.stderr}")
+
+    def wait_for_status(self, exit_status: int = 0) -> None:
+        """Wait until `runbook status` would exit with this status."""
+        site = Site.load(self.site_file)
+        until(lambda: ClusterStatus.ask(site).exit_status == exit_status, seconds=300, pause=2)
+
+
+def _merged(old: Any, new: Any) -> Any:
+    if isinstance(old, dict) and isinstance(new, dict):
+        return old | {key: _merged(old.get(key), value) for key, value in new.items()}
+    return new

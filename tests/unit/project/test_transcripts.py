@@ -1,0 +1,52 @@
+"""`make transcripts` writes output to the right place, and covers every place in the manual."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from docs.transcripts.page import Page, excerpt
+from docs.transcripts.scenes import SCENES, page_of
+
+DOCS = Path(__file__).parents[3] / "docs"
+PAGE = """\
+1. First:
+
+   ```sh
+   runbook plan
+   ```
+
+   <!-- output: ^b -->
+   ```text
+{}   ```
+
+```sh
+runbook apply
+```
+
+<!-- output -->
+```text
+of apply
+```
+"""
+
+
+def test_output_replaces_only_the_place_of_its_block(tmp_path: Path) -> None:
+    page = Page(tmp_path / "page.md")
+    page.path.write_text(PAGE.format("   outdated\n"))
+    page.show("plan", "a\na\nb  \r\n\nc\n")
+    assert page.path.read_text() == PAGE.format("   …\n   b\n   …\n")
+    assert page.code("plan") == "runbook plan\n"
+
+
+def test_an_excerpt_without_a_line_is_refused() -> None:
+    with pytest.raises(ValueError, match="no line matches"):
+        excerpt("a\n", "b")
+
+
+def test_every_place_has_output_and_a_scene() -> None:
+    pages = {page: page.read_text("utf-8") for page in DOCS.rglob("*.md")}
+    assert {page for page, text in pages.items() if "<!-- output" in text} == set(map(page_of, SCENES))
+    assert [page.name for page, text in pages.items() if re.search(r"```text\n *```", text)] == []
