@@ -60,7 +60,7 @@ def adopt(
     from runbook.secrets import redact_data
 
     if output.exists():
-        raise RunbookError(f"{output}: the file exists", "choose another file with --to")
+        raise RunbookError(f"{output}: the file exists", "choose another --to")
     access, addresses = Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), list(hosts)
     if ssh_config is not None:
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
@@ -88,6 +88,4 @@ def _write(files: Mapping[Path, str]) -> None:
         except OSError as error:
             for partial in created:
                 partial.unlink()
-            raise RunbookError(
-                f"{path}: cannot be written: {error.strerror}", "choose another file with --to"
-            ) from error
+            raise RunbookError(f"{path}: cannot be written: {error.strerror}", "choose another --to") from error

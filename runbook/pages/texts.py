@@ -25,16 +25,16 @@ class PageTexts:
     result: str = "result"
     ended: str = "This session has ended"
     record: str = "Its record is in {}. Reload the page to start another one."
-    disconnected: str = (
-        "The runbook no longer answers this page, so what it shows may be out of date. "
-        "`runbook record show` tells how the actions of its record ended."
-    )
     heading: str = "site {} · mode {}: {} · record {}"
     effects: Mapping[str, str] = field(
         default_factory=lambda: {
             "plan": "actions show what they would do",
             "apply": "actions are executed after approval",
         }
+    )
+    disconnected: str = (
+        "The runbook no longer answers this page, so what it shows may be out of date. "
+        "`runbook record show` tells how the actions of its record ended."
     )
 
 
