@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from chapters import CHECKOUT, changed
-from fleet_commands import PATIENCE, machine, tls_options
+from fleet_commands import PATIENCE, Command, machine, tls_options
 
 import rehearsal as labs
 from rehearsal.network import PREFIX
@@ -72,10 +72,11 @@ def entered(name: str) -> list[str]:
     return ["nsenter", f"--net=/run/netns/{name}"]
 
 
-def running(outputs: Path, site: str, chapter: str) -> int:
+def running(command: Command, outputs: Path, site: str, chapter: str) -> int:
     """Wait until the next apply of a site on its worker begins a chapter, and return the id of its process."""
 
     def process():
+        assert command.process.poll() is None, command.stderr
         for directory in record.all_of(outputs / "sites" / site)[-1:]:
             entries = journal.Tail(directory / journal.NAME).read()
             if entries and entries[0]["mode"] == "apply" and any(entry.get("chapter") == chapter for entry in entries):
@@ -89,11 +90,11 @@ def running(outputs: Path, site: str, chapter: str) -> int:
 def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monkeypatch):
     monkeypatch.setattr("fleet_commands.PATIENCE", 1500)
     sites = {"north": (lab, site.file), "south": (other_lab, other_lab.site_file)}
-    (tmp_path / "home/outputs").mkdir(parents=True)
-    (tmp_path / "notebooks").symlink_to(CHECKOUT / "notebooks")  # found from each working directory below
+    for name in ("home", *sites):
+        (tmp_path / name / "outputs").mkdir(parents=True)
+        (tmp_path / name / "notebooks").symlink_to(CHECKOUT / "notebooks")
     files = []
     for name, (_, file) in sites.items():
-        (tmp_path / name / "outputs").mkdir(parents=True)
         files.append(changed(file, tmp_path / name, name=name, worker=name, approvals=["restart-docker"]))
     tls = tls_options(tmp_path / "tls")
     with ExitStack() as stack, machine(tmp_path / "home") as home:
@@ -121,12 +122,12 @@ def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monke
 
         ask(lab.nodes[2], "rm /etc/mesos/zk")
         command = home.start("apply", *files, *stored, "--worker-timeout", PATIENCE)
-        process = running(tmp_path / "north/outputs", "north", "1")
+        process = running(command, tmp_path / "north/outputs", "north", "1")
         workers["north"].kill()
         os.kill(process, signal.SIGKILL)
         command.printed("north: unknown")
         near["north"].worker(address, "--reaches", "north", *tls)
-        running(tmp_path / "south/outputs", "south", "1")
+        running(command, tmp_path / "south/outputs", "south", "1")
         scheduler.kill()
         assert home.outcomes(command.ended(4)) == {"north": "changed", "south": "unknown"}
 
