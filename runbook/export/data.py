@@ -45,7 +45,7 @@ echo "$1 is filled: $(find . -type f | wc -l) files"
 """
 """Unpacks standard input into the empty directory `$1`. `.incomplete-copy` exists until all files are in place.
 
-It reads its input to the end even if it fails: `kubectl exec` does not return while it has input that nobody reads.
+It reads its input to the end even if it fails: `kubectl exec` does not return while input remains unread.
 """
 
 _CHECK = """\

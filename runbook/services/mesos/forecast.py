@@ -102,7 +102,7 @@ class Forecast:
 
     @property
     def may_be_removed(self) -> bool:
-        """Whether no leader lists its id. A removed slave is told to end, and gets a new id at its next start."""
+        """Whether no leader lists its id. The leader shuts down a removed slave; its next start gets a new id."""
         return bool(self.slave_id) and self.tasks is None and not self.needs_reset
 
     def endangered(self, destructive: bool = False) -> tuple[TaskRecord, ...]:
