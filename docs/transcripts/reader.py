@@ -20,6 +20,7 @@ from rehearsal import Lab
 from rehearsal.waiting import until
 from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
+from runbook.steps.json_file import merge_patch
 
 LONGEST = 1800
 """Seconds that a command may take."""
@@ -82,10 +83,9 @@ class Reader:
 
     def declare(self, values: str | Mapping[str, Any]) -> None:
         """Add values to `mine.yml`. A text names a block of the page that has them."""
-        if isinstance(values, str):
-            values = yaml.safe_load(self.page.code(values))
+        patch = yaml.safe_load(self.page.code(values)) if isinstance(values, str) else values
         parameters = yaml.safe_load(self.site_file.read_text(encoding="utf-8"))
-        self.site_file.write_text(yaml.safe_dump(_merged(parameters, values), sort_keys=False), encoding="utf-8")
+        self.site_file.write_text(yaml.safe_dump(merge_patch(parameters, patch), sort_keys=False), encoding="utf-8")
 
     def on(self, node: str, script: str) -> None:
         """Run a script on a node, as a person or a fault would."""
@@ -97,9 +97,3 @@ class Reader:
         """Wait until `runbook status` would exit with this status."""
         site = Site.load(self.site_file)
         until(lambda: ClusterStatus.ask(site).exit_status == exit_status, seconds=300, pause=2)
-
-
-def _merged(old: Any, new: Any) -> Any:
-    if isinstance(old, dict) and isinstance(new, dict):
-        return old | {key: _merged(old.get(key), value) for key, value in new.items()}
-    return new

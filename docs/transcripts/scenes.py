@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import yaml
@@ -13,7 +12,7 @@ import yaml
 import rehearsal
 from docs.example import ROOT
 from docs.transcripts.reader import Reader
-from rehearsal.waiting import until
+from rehearsal.waiting import next_second
 from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
@@ -50,13 +49,6 @@ def sql(reader: Reader, *statements: str) -> None:
     with Placement.find(site).server(site).session(Account.root(site), site.mysql.database) as session:
         for statement in (*statements, "COMMIT"):
             list(session.rows(statement))
-
-
-def next_second() -> str:
-    """Wait for the next whole second, and return it as a time for `--before`."""
-    second = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
-    until(lambda: datetime.now(UTC) > second, seconds=5)
-    return f"{second:%Y-%m-%d %H:%M:%S} UTC"
 
 
 @scene
@@ -116,7 +108,7 @@ def back_up_and_restore(reader: Reader) -> None:
 
 @scene
 def restore(reader: Reader) -> None:
-    accident = {"today 14:05": next_second()}
+    accident = {"today 14:05": f"{next_second():%Y-%m-%d %H:%M:%S} UTC"}
     sql(reader, "DELETE FROM shop.orders WHERE id BETWEEN 101 AND 200")
     sql(reader, "INSERT INTO shop.orders SELECT seq, 'new' FROM seq_2001_to_2300")
     reader.run("runbook backup parameters/mine.yml --only database")

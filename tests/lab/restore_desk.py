@@ -6,14 +6,12 @@ import os
 import subprocess
 import sys
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 
 import pyrage
 import yaml
 from chapters import CHECKOUT
-
-from rehearsal.waiting import until
 
 
 @dataclass(frozen=True)
@@ -63,10 +61,3 @@ class Desk:
         print(f"$ {script}\n{done.stdout}")
         assert done.returncode == status, done.stdout
         return done.stdout
-
-
-def next_second() -> datetime:
-    """Wait for the next whole second, and return it. The guides' times and the binary log have no finer unit."""
-    second = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
-    until(lambda: datetime.now(UTC) > second + timedelta(milliseconds=50), seconds=5)
-    return second

@@ -11,9 +11,10 @@ import pytest
 import yaml
 from asking import Ask
 from nightly import mysql57
-from restore_desk import Desk, next_second
+from restore_desk import Desk
 
 from rehearsal import Lab
+from rehearsal.waiting import next_second
 
 pytestmark = pytest.mark.operations
 

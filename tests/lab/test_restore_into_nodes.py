@@ -10,9 +10,10 @@ import pytest
 from asking import Ask
 from chapters import changed
 from nightly import mysql57
-from restore_desk import Desk, next_second
+from restore_desk import Desk
 
 from rehearsal import Lab
+from rehearsal.waiting import next_second
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.site import Site

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 from typing import TypeVar
 
 from rehearsal.errors import LabError
@@ -27,6 +28,13 @@ def until(probe: Callable[[], T | None], *, seconds: float, pause: float = 0.1) 
             raise TimeoutError(f"not within {seconds:g} s")
         time.sleep(pause)
     return value
+
+
+def next_second() -> datetime:
+    """Wait until the next whole second has begun, and return it. MySQL's binary log has no finer unit of time."""
+    second = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
+    until(lambda: datetime.now(UTC) > second + timedelta(milliseconds=50), seconds=5)
+    return second
 
 
 def concurrently(action: Callable[[T], object], items: Sequence[T]) -> None:

@@ -42,7 +42,7 @@ class BlockStartForRestore(BlockUnitStart):
     def _content(self) -> bytes:
         return (
             "# A restore of Marathon's znodes has not finished. On half of its state, Marathon kills tasks.\n"
-            "# Run `runbook restore SITE --from DIR --only znodes` again, which removes this file.\n"
+            "# Run `runbook restore SITE --directory DIR --only znodes` again, which removes this file.\n"
             f"[Unit]\nAssertPathExists=!{self.path}\n"
         ).encode()
 

@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from enum import IntEnum, auto
 from functools import cached_property, partial
 from typing import Any
 
@@ -108,6 +109,18 @@ def _detected(host: HostParameters) -> dict[str, str]:
 def _addresses(site: Site, role: Role, port: int) -> dict[str, str]:
     """Return the `ip:port` that the daemon of each host with `role` announces, by host name."""
     return {name: f"{ip}:{port}" for name, ip in ips_of(site.having(role)).items()}
+
+
+class _Turn(IntEnum):
+    """When a master is restarted, the earliest first. `MasterEnsemble.order` gives the reasons."""
+
+    STOPPED = auto()
+    STANDBY = auto()
+    LEADER = auto()
+    JOINING = auto()
+    STANDBY_WITH_NEW_QUORUM = auto()
+    LEADER_WITH_NEW_QUORUM = auto()
+    UNKNOWN = auto()
 
 
 @dataclass(frozen=True)
@@ -375,17 +388,17 @@ class MasterEnsemble:
         returning = [name for name in self.views if name in self.with_log and self.presence(name) is Presence.ABSENT]
         early = returning[: max(0, 2 * smallest - 1 - len(self.answering) - len(self.unknown))]
 
-        def rank(host: HostParameters) -> int:
+        def turn(host: HostParameters) -> _Turn:
             view = self.views[host.name]
             if isinstance(view, MasterView):
                 if grows and view.quorum == self.quorum and len(self.answering) <= self.quorum:
-                    return 5 if view.elected else 4
-                return 2 if view.elected else 1
+                    return _Turn.LEADER_WITH_NEW_QUORUM if view.elected else _Turn.STANDBY_WITH_NEW_QUORUM
+                return _Turn.LEADER if view.elected else _Turn.STANDBY
             if self.presence(host.name) is Presence.UNKNOWN:
-                return 6
-            return 3 if grows and host.name not in early else 0
+                return _Turn.UNKNOWN
+            return _Turn.JOINING if grows and host.name not in early else _Turn.STOPPED
 
-        return sorted(hosts, key=rank)
+        return sorted(hosts, key=turn)
 
     def table(self) -> Table:
         """Return the masters as a table."""
