@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from chapters import run_notebook
+from chapters import changed, run_notebook
 
 from rehearsal import Lab
 from runbook.findings import Severity
@@ -27,13 +27,15 @@ def adoption(lab: Lab, site: Site, tmp_path_factory: pytest.TempPathFactory) -> 
     return result
 
 
-def test_parameters_are_those_of_the_cluster(site: Site, adoption: Adoption) -> None:
+def test_parameters_are_those_of_the_cluster(site: Site, adoption: Adoption, tmp_path: Path) -> None:
     assert adoption.complete
     assert adoption.site.hosts == site.hosts
     for section in ("zookeeper", "syslog", "marathon", "docker", "registry", "registry_web", "open_ports"):
         assert getattr(adoption.site, section) == getattr(site, section)
     waiver = {"slave": {"allow_cgroup_v2"}}  # the operator's decision, which no host shows
-    assert adoption.site.mesos.model_dump(exclude=waiver) == site.mesos.model_dump(exclude=waiver)
+    declared = {"master": {"allowed_flags": [], "flags": {"slave_ping_timeout": "3secs"}}}  # `site` only allows it
+    mesos = Site.load(changed(site.file, tmp_path, mesos=declared)).mesos
+    assert adoption.site.mesos.model_dump(exclude=waiver) == mesos.model_dump(exclude=waiver)
     assert adoption.site.mysql.host == data_host(site).name
     assert site.apps.keys() <= adoption.site.apps.keys()
 

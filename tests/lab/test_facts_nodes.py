@@ -10,6 +10,7 @@ import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +19,7 @@ from chapters import NOTEBOOKS, Journal, Operate, at_once, recording
 from rehearsal.cluster import Lab
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts, Unknown
+from runbook.facts.cache import FactCache
 from runbook.facts.fact import AnyFact
 from runbook.remote import checks
 from runbook.remote.engine.run import _StepRun
@@ -88,6 +90,16 @@ def planned(operate: Operate, chapter: int, kind: type | None, directory: Path) 
     return fault, set(journal.steps("would change"))
 
 
+@pytest.fixture
+def fetched_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the plans of a test share their facts. They change nothing, and fetching takes most of their time."""
+    shared = FactCache()
+    shared.open()
+    by_name = SimpleNamespace(of=lambda session: shared.of(session.name))  # each plan has new sessions
+    monkeypatch.setattr("runbook.remote.engine.fetching.cache", by_name)
+
+
+@pytest.mark.usefixtures("fetched_once")
 @pytest.mark.parametrize("chapter", NOTEBOOKS)
 def test_an_unknown_fact_is_no_change_and_no_good_verdict(
     operate: Operate, chapter: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

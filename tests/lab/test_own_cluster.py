@@ -120,9 +120,9 @@ def steps(journal: Journal, status: str) -> list[str]:
 
 
 def essentials(site: Site) -> list[object]:
-    """Return what two files of one cluster must agree in. They may name a route, and allow flags, differently."""
+    """Return what two files of one cluster must agree in. They may name a route, and further flags, differently."""
     hosts = [(host.name, host.address, host.roles, host.myid, host.slave, host.route) for host in site.hosts]
-    mesos = site.mesos.model_dump(exclude={"master": {"allowed_flags"}, "slave": {"allow_cgroup_v2"}})
+    mesos = site.mesos.model_dump(exclude={"master": {"allowed_flags", "flags"}, "slave": {"allow_cgroup_v2"}})
     return [hosts, mesos, *map(site.value, ("zookeeper", "marathon", "docker", "registry", "registry_web"))]
 
 
@@ -138,6 +138,7 @@ def test_from_check_to_adopt(lab: Lab, ask: Ask, own: Site, ssh_config: Path, tm
         runbook("adopt", "node2", "--ssh-config", ssh_config, "--output", tmp_path / "adopted.yml")
         adopted = Site.load(tmp_path / "adopted.yml")
         assert essentials(adopted) == essentials(own)
+        assert adopted.mesos.master.flags == {"slave_ping_timeout": "3secs"}
         assert (adopted.app_order(), list(map(adopted.app_needs, APPS))) == (APPS, list(map(own.app_needs, APPS)))
 
         with Marathon.of(own) as marathon:
