@@ -5,6 +5,7 @@ The scripts of the product run on this machine. Each has a mount namespace with 
 
 from __future__ import annotations
 
+import json
 import random
 import secrets
 import shlex
@@ -35,15 +36,32 @@ PASSWORD = "RUNBOOK_MYSQL_ROOT_PASSWORD"
 _FAST = ("--innodb-flush-log-at-trx-commit=2", "--innodb-flush-method=nosync", "--skip-innodb-doublewrite")
 _SHELL = """exec unshare --map-root-user --mount sh -c 'mount --bind "$HOME/state" /var/lib && exec /bin/sh -s'"""
 _DOCKER = """\
-case $1 in
+case $* in
   (version) ;;
-  (ps) echo bank ;;
-  (inspect) [ "$3" = container ] || exit 1
+  (ps*--format*) printf 'CONTAINER ID\\nbank|bank|mysql||||\\n' ;;
+  (ps*) echo bank ;;
+  ('inspect --type image'*) echo "Error: No such image: mysql" >&2; exit 1 ;;
+  ('inspect --type container bank') echo {inspected} ;;
+  ('inspect --type container -f'*)
     echo 'container=bank true 0 false 2016-06-01T00:00:00Z 0001-01-01T00:00:00Z mysql /bank'
     echo env=MARATHON_APP_ID=/mysql ;;
-  (exec) shift 3; PATH={programs}:$PATH exec {python} -IS {latency} "$@" ;;
-  (*) echo "the double of docker has no command $1" >&2; exit 1 ;;
+  (exec*) shift 3; PATH={programs}:$PATH exec {python} -IS {latency} "$@" ;;
+  (*) echo "the double of docker does not know: $*" >&2; exit 1 ;;
 esac"""
+"""One container and no image. `version`, `ps -q` and `inspect -f` are asked by the old commit of `--defects`."""
+_CONTAINER = {
+    "Id": "bank",
+    "Name": "/bank",
+    "Config": {"Image": "mysql", "Env": ["MARATHON_APP_ID=/mysql"]},
+    "HostConfig": {},
+    "State": {
+        "Running": True,
+        "ExitCode": 0,
+        "OOMKilled": False,
+        "StartedAt": "2016-06-01T00:00:00Z",
+        "FinishedAt": "0001-01-01T00:00:00Z",
+    },
+}
 
 
 @dataclass(frozen=True)
@@ -91,12 +109,13 @@ def running(server: str) -> Iterator[Host]:
         (directory / "known_hosts").write_text(ssh.known_hosts())
         (ssh.home / "state").mkdir()
         ssh.faults.login_shell = _SHELL
-        paths = {
+        words = {
+            "inspected": json.dumps([_CONTAINER]),
             "programs": mysqld.programs,
             "python": sys.executable,
             "latency": Path(__file__).with_name("latency.py"),
         }
-        ssh.program("docker", _DOCKER.format_map({name: shlex.quote(str(path)) for name, path in paths.items()}))
+        ssh.program("docker", _DOCKER.format_map({name: shlex.quote(str(word)) for name, word in words.items()}))
 
         def closed_port() -> int:
             """Return a port that refuses connections, and that no other program can take."""
