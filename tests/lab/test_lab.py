@@ -20,9 +20,10 @@ from pathlib import Path
 import paramiko
 import pytest
 from asking import Ask, wait_for
+from click.testing import CliRunner
 
 import rehearsal as labs
-from rehearsal import Lab, Node, Output, engine, images, keys, nodes, rpms
+from rehearsal import Lab, Node, Output, cli, engine, images, keys, nodes, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.directory import LabDirectory
 from rehearsal.errors import LabError
@@ -98,7 +99,8 @@ def test_up_restarts_nodes_that_are_stopped_killed_or_silent(
     stopped, killed, silent = lab.nodes
     ask(stopped, "echo kept >/root/kept")
     lab.stop(stopped)
-    lab.kill(killed)
+    for node in (killed, stopped):
+        assert CliRunner().invoke(cli.lab, ["kill", node.name]).output == f"{node.name} is off.\n"
     ask(silent, "systemctl stop ssh.service")
     assert [status.state for status in labs.status(lab)] == ["exited", "exited", "running"]
     with labs.up() as current:

@@ -155,6 +155,15 @@ def shell(node: str, command: tuple[str, ...]) -> None:
     os.execv(program, ["ssh", *arguments, f"root@{address}", *command])
 
 
+@lab.command()
+@click.argument("node")
+def kill(node: str) -> None:
+    """End NODE at once, like a power failure. It keeps its data, and `runbook lab up` starts it again."""
+    with _attached() as running:
+        running.kill(running.node(node))
+    click.echo(f"{node} is off.")
+
+
 @contextmanager
 def _attached() -> Iterator[cluster.Lab]:
     from rehearsal import cluster

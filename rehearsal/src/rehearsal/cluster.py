@@ -89,8 +89,10 @@ class Lab:
         self._container(node).stop(timeout=30)
 
     def kill(self, node: Node) -> None:
-        """End a node immediately, like a power failure."""
-        self._container(node).kill()
+        """End a node immediately, like a power failure. A node that is off stays so."""
+        container = self._container(node)
+        if container.attrs["State"]["Running"]:
+            container.kill()
 
     def start(self, node: Node) -> None:
         """Start a node if it is not running, and wait until it has booted."""

@@ -24,7 +24,7 @@ def invoke(*arguments: str) -> Result:
     return CliRunner().invoke(cli.lab, arguments)
 
 
-@pytest.mark.parametrize("arguments", [["status"], ["shell", "node1"]])
+@pytest.mark.parametrize("arguments", [["status"], ["shell", "node1"], ["kill", "node1"]])
 def test_commands_that_need_a_lab_say_how_to_start_it(arguments: list[str]) -> None:
     result = invoke(*arguments)
 

@@ -23,7 +23,7 @@ from runbook.site.schema import SiteParameters
 
 HEADER = """\
 # The parameters of the cluster {name}, as `runbook adopt` read them from its hosts. Values that equal the defaults are
-# left out: parameters/example.yml has every parameter. parameters/README.md explains secrets, gates, and settings that
+# left out. parameters/README.md names a file with every parameter, and explains secrets, gates, and settings that
 # others maintain.
 """
 WIDTH = 120
