@@ -40,9 +40,7 @@ from runbook.rollout.recording import Recording
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http import client as http
 from runbook.services.mesos import chapter as mesos
-from runbook.services.mysql.chapter import MySql
 from runbook.services.syslog import steps as syslog
-from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site
 
 from . import facts, network, shell
@@ -288,9 +286,8 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
             patch.setattr(kind, "needed_facts", ())
             patch.setattr(kind, "plan", _ignore)
         # What only explains or displays something takes most of the time.
-        for kind in (ZooKeeper, mesos.MesosChapter, MySql):
-            patch.setattr(kind, "_diagnose", _ignore)
-            patch.setattr(kind, "_report_causes", _ignore)
+        patch.setattr(chapter.Chapter, "_diagnose", _ignore)
+        patch.setattr(chapter.Chapter, "_report_causes", _ignore)
         patch.setattr(gate_request, "folded", lambda frame: "")
         patch.setattr(mesos, "display", _ignore)
         patch.setattr(chapter, "display", _ignore)
