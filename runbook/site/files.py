@@ -32,6 +32,11 @@ def undeclared(section: str, declared: Collection[str], name: str) -> tuple[str,
     return f"no {name} is declared under {section}", hint
 
 
+def is_saved(site: SiteParameters, upload: ArtifactParameters | ImageParameters) -> bool:
+    """Return whether a file was saved from the hosts of a cluster: it lies in the directory `software`."""
+    return site.software is not None and upload.file.is_relative_to(site.software)
+
+
 def missing_files(
     site: SiteParameters, file: ParameterFile, roles: Collection[Role], *, skip_unknown: bool = False
 ) -> Iterator[Problem]:
@@ -57,8 +62,8 @@ def missing_files(
             continue
         yield from (problems := list(_wrong_upload(upload, location, file)))
         is_zookeeper = "zookeeper" in present and location == ("artifacts", site.zookeeper.artifact)
-        is_saved = site.software is not None and upload.file.is_relative_to(site.software)  # it need not be a release
-        if is_zookeeper and not is_saved and not problems and (defect := zookeeper_archive.defect(upload.file)):
+        is_release = is_zookeeper and not is_saved(site, upload)
+        if is_release and not problems and (defect := zookeeper_archive.defect(upload.file)):
             hint = "use apache-zookeeper-VERSION-bin.tar.gz, or zookeeper-VERSION.tar.gz of 3.4"
             yield file.problem((*location, "file"), f"{upload.file} {defect}", hint)
     for field in ("mesos.ca", "marathon.ca"):

@@ -40,6 +40,7 @@ from runbook.services.registry.names import image_reference
 from runbook.services.registry.steps import credentials
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
+from runbook.site.files import is_saved
 from runbook.wording import plural, size
 
 PREFERRED = "userland"
@@ -160,11 +161,12 @@ def name_in_registry(address: str, tag: str) -> str:
 def stored(hosts: Hosts) -> CheckOutcome:
     """Check that the image pushed by `round_trip` is in the registry and complete on its disk.
 
-    Without all archives it may be unknown which image that was. Then any image of the parameters will do, and the claim
-    is not evaluated if the registry has none of them.
+    It may be unknown which image that was, or whether there was one: an archive is missing, or was saved from the hosts
+    later. Then any image of the parameters will do, and the claim is not evaluated if the registry has none of them.
     """
     site, chosen = hosts.site, round_trip_image(hosts.site)
-    is_known = PREFERRED in site.images or all(image.file.is_file() for image in site.images.values())
+    is_supplied = all(image.file.is_file() and not is_saved(site, image) for image in site.images.values())
+    is_known = PREFERRED in site.images or is_supplied
     tags = [chosen] if chosen and is_known else sorted(image.tag for image in site.images.values())
     with Registry.of(site) as registry:
         for tag in tags:
@@ -173,8 +175,8 @@ def stored(hosts: Hosts) -> CheckOutcome:
                 manifest = registry.manifest(repository, version)
             except NotFound as error:
                 if is_known:
-                    hint = "run this in mode apply: it pushes the image"
-                    return CheckOutcome(False, error.message, hint=hint, final=True)
+                    text = f"the test image {repository}:{version} was removed, or never pushed: {error.message}"
+                    return CheckOutcome(False, text, hint="run this in mode apply: it pushes the image", final=True)
             else:
                 return _complete(hosts, manifest, version)
     return CheckOutcome.not_evaluated("no archive shows which image was pushed, and the registry has none of `images`")
@@ -252,11 +254,12 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     This happens only in apply mode: plan mode does not evaluate the check. Verify mode checks `stored` instead, and so
     does a rollout on selected hosts.
     """
-    if hosts.mode is Mode.PLAN:
-        return CheckOutcome(False, "`plan` does not push or pull images", evaluated=False)
     if only_stored(hosts):
         return stored(hosts)
     tag = round_trip_image(hosts.site)
+    if hosts.mode is Mode.PLAN:
+        forecast = f"; `apply` pushes {tag}, which stays in the registry" if tag else ""
+        return CheckOutcome(False, f"`plan` does not push or pull images{forecast}", evaluated=False)
     if tag is None and hosts.site.images:
         return CheckOutcome.not_evaluated("no image of the parameters has an archive: nothing is pushed")
     if tag is None:

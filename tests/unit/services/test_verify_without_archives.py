@@ -90,6 +90,13 @@ def test_an_adopted_image_needs_an_archive_only_if_a_host_lacks_it(
             planned(site, mode, "", monkeypatch)
 
 
+def test_a_plan_names_the_image_that_its_apply_leaves_in_the_registry(tmp_path: Path) -> None:
+    site = images_site(tmp_path)
+    outcome = checks.round_trip(Hosts.of(site, mode=Mode.PLAN))
+    assert outcome.text.endswith(f"`apply` pushes {checks.round_trip_image(site)}, which stays in the registry")
+    assert "`apply` pushes" not in checks.round_trip(Hosts.of(adopted(tmp_path), mode=Mode.PLAN)).text
+
+
 def test_nothing_is_pushed_without_an_archive(tmp_path: Path) -> None:
     outcome = checks.round_trip(Hosts.of(adopted(tmp_path), mode=Mode.APPLY))
     assert (outcome.holds, outcome.evaluated) == (False, False)
@@ -97,19 +104,25 @@ def test_nothing_is_pushed_without_an_archive(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("archives", "pushed", "holds", "evaluated"),
-    [(False, "mysql", True, True), (False, "", False, False), (True, "", False, True)],
+    [
+        ("none", "mysql", True, True),
+        ("none", "", False, False),
+        ("saved", "mysql", True, True),
+        ("saved", "", False, False),
+        ("supplied", "", False, True),
+    ],
 )
 def test_the_pushed_image_is_looked_for_without_archives(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, archives: bool, pushed: str, holds: bool, evaluated: bool
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, archives: str, pushed: str, holds: bool, evaluated: bool
 ) -> None:
     def manifest(repository: str, tag: str) -> SimpleNamespace:
         if repository != pushed:
             raise ManifestUnknown("MANIFEST_UNKNOWN")
         return SimpleNamespace(repository=repository, digest="sha256:1")
 
-    site = images_site(tmp_path)
-    for file in () if archives else tmp_path.glob("*.tar"):
-        file.unlink()
+    site = adopted(tmp_path) if archives == "none" else images_site(tmp_path)
+    if archives == "saved":
+        site = site.model_copy(update={"software": tmp_path})
     monkeypatch.setattr(Registry, "of", lambda site: nullcontext(SimpleNamespace(manifest=manifest)))
     monkeypatch.setattr(checks, "on_disk", lambda *_: CheckOutcome(True, "complete"))
     outcome = checks.round_trip(Hosts.of(site, mode=Mode.VERIFY))
