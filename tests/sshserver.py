@@ -21,6 +21,7 @@ from types import MappingProxyType, TracebackType
 from typing import IO, Any, ClassVar, Self
 
 import paramiko
+import psutil
 from cryptography.hazmat.primitives import hashes
 from paramiko.auth_handler import AuthHandler
 from paramiko.pkey import PublicBlob
@@ -174,6 +175,7 @@ class SshServer:
         self.uploaded = 0
         self.ended = threading.Event()
         self.children: list[subprocess.Popen[bytes]] = []
+        self._ended_wholly: set[subprocess.Popen[bytes]] = set()
         self.transports: list[paramiko.Transport] = []
         self._sockets: list[socket.socket] = []
         self._threads: list[threading.Thread] = []
@@ -206,8 +208,8 @@ class SshServer:
         self._socket.close()
         self.drop()
         for child in self.children:
-            with suppress(ProcessLookupError):  # the process group is gone
-                os.killpg(child.pid, signal.SIGKILL)
+            if child not in self._ended_wholly:
+                _signal_group(child, signal.SIGKILL)
             child.wait()
         for thread in self._threads:
             thread.join(10)
@@ -320,6 +322,8 @@ class SshServer:
             for relay in relays:
                 relay.start()
             status = child.wait()
+            if not _signal_group(child, 0):
+                self._ended_wholly.add(child)
             if self.faults.hang_after_marks is not None:
                 relays[1].join()
             ended()
@@ -555,3 +559,17 @@ class _File(paramiko.SFTPHandle):
             return paramiko.SFTP_FAILURE
         self.server.uploaded += len(data)
         return super().write(offset, data)
+
+
+def _signal_group(child: subprocess.Popen[bytes], number: int) -> bool:
+    """Send a signal to a command and to what it left in the background. Return whether any of them exists.
+
+    The pid of a command that has ended is given out again once its group is empty, on a busy machine within minutes.
+    """
+    if child.returncode is not None and psutil.pid_exists(child.pid):
+        return False
+    try:
+        os.killpg(child.pid, number)
+    except ProcessLookupError:
+        return False
+    return True
