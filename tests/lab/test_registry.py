@@ -78,6 +78,13 @@ def test_images_are_stored_on_the_host(lab: Lab, ask: Ask, address: str) -> None
         assert json.loads(ask(node, f"cat {SETTINGS}")) == {KEY: [address]}
 
 
+def test_the_first_push_is_a_change(rolled_out: Rollouts, address: str) -> None:
+    push = ("node1", f"push {address}/lab/userland:1")
+    assert push in rolled_out["plan", 7].steps("would change")
+    assert push in rolled_out["first", 7].steps("changed")
+    assert push not in rolled_out["second", 7].steps()
+
+
 def test_verify_does_not_claim_a_push(rolled_out: Rollouts) -> None:
     assert rolled_out["second", 7].check("pushed")["name"] == "an image can be pushed and pulled back"
     assert rolled_out["verify", 7].check("pushed")["name"] == "the image pushed earlier is complete"

@@ -251,7 +251,7 @@ _ACTIONS: dict[Role, tuple[str, str]] = {
     "docker": ("installed, with the images of the site", "Docker stays as it is"),
     "mesos_slave": ("registers and offers its resources", "drained, then stopped and disabled"),
     "registry": ("not started here: run move_registry afterwards, with the same parameters", "moved first"),
-    "registry_web": ("not started here: run chapter 8 afterwards", "moved first"),
+    "registry_web": ("not started here: run chapter 8 afterwards, unless move_registry follows", "moved first"),
 }
 """What happens to a host that gets each role, and to one that loses it."""
 

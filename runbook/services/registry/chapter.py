@@ -174,9 +174,11 @@ class RegistryChapter(ChapterWithApps):
     def round_trip(self) -> CheckResult:
         """7.4.4 to 7.4.6, check: an image is pushed, pulled back, found on the disk, and pulled on another host.
 
-        Verify mode, and a rollout on selected hosts, only check that the image exists and is complete.
+        The image stays in the registry, so its first push counts as a change, and a plan shows it. Verify mode, and a
+        rollout on selected hosts, only check that the image exists and is complete.
         """
         self._surveyed = None
+        checks.plan_push(self.hosts())
         verifying = checks.only_stored(self.hosts())
         claim = "the image pushed earlier is complete" if verifying else "an image can be pushed and pulled back"
         return self.check(claim, lambda: checks.round_trip(self.hosts()))

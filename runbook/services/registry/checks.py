@@ -12,7 +12,7 @@ import base64
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 import pandas as pd
@@ -23,8 +23,9 @@ from runbook.facts.images import InspectedImage
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts, Output
-from runbook.remote.modes import Mode
+from runbook.remote.modes import Mode, Status
 from runbook.remote.probes import values
+from runbook.remote.results import StepResult
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.routes import route_note
 from runbook.remote.ssh.shell import decoded, heredoc, quote
@@ -170,7 +171,7 @@ def stored(hosts: Hosts) -> CheckOutcome:
     tags = [chosen] if chosen and is_known else sorted(image.tag for image in site.images.values())
     with Registry.of(site) as registry:
         for tag in tags:
-            repository, _, version = name_in_registry("", tag).removeprefix("/").rpartition(":")
+            repository, version = _repository_and_version(tag)
             try:
                 manifest = registry.manifest(repository, version)
             except NotFound as error:
@@ -252,14 +253,13 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     """Push an image from the registry's host, then check that this host and another one pull the same image.
 
     This happens only in apply mode: plan mode does not evaluate the check. Verify mode checks `stored` instead, and so
-    does a rollout on selected hosts.
+    does a rollout on selected hosts. The image stays, so its first push is recorded as a change (see `plan_push`).
     """
     if only_stored(hosts):
         return stored(hosts)
-    tag = round_trip_image(hosts.site)
     if hosts.mode is Mode.PLAN:
-        forecast = f"; `apply` pushes {tag}, which stays in the registry" if tag else ""
-        return CheckOutcome(False, f"`plan` does not push or pull images{forecast}", evaluated=False)
+        return CheckOutcome(False, "`plan` does not push or pull images", evaluated=False)
+    tag = round_trip_image(hosts.site)
     if tag is None and hosts.site.images:
         return CheckOutcome.not_evaluated("no image of the parameters has an archive: nothing is pushed")
     if tag is None:
@@ -274,6 +274,38 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     return CheckOutcome(True, f"{name} is {digest[:19]}… everywhere", pd.DataFrame(rows, columns=_COLUMNS))
 
 
+def plan_push(hosts: Hosts) -> None:
+    """In plan mode, record the image that `round_trip` would add to the registry as a change.
+
+    The change is uncertain if the registry cannot be asked, for example because it does not run yet.
+    """
+    site, tag = hosts.site, round_trip_image(hosts.site)
+    if hosts.mode is not Mode.PLAN or hosts.targets.selected is not None or tag is None:
+        return
+    change = _first_push(site, tag, Status.WOULD_CHANGE)
+    try:
+        if _is_new(site, tag):
+            change.record()
+    except ServiceError:
+        replace(change, uncertain=True).record()
+
+
+def _first_push(site: Site, tag: str, status: Status) -> StepResult:
+    name = name_in_registry(site.registry_address or "", tag)
+    return StepResult(site.having("registry")[0].name, f"push {name}", status, "a test image; it stays in the registry")
+
+
+def _is_new(site: Site, tag: str) -> bool:
+    """Return whether the registry lacks the name under which the image `tag` is pushed. Raises ServiceError."""
+    with Registry.of(site) as registry:
+        return registry.find_digest(*_repository_and_version(tag)) is None
+
+
+def _repository_and_version(tag: str) -> tuple[str, str]:
+    repository, _, version = name_in_registry("", tag).removeprefix("/").rpartition(":")
+    return repository, version
+
+
 def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str, str]]) -> str:
     """Push the image `tag` as `name`, pull it on the same and on another host, and return its digest.
 
@@ -281,12 +313,16 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     """
     site = hosts.site
     here = hosts.having("registry")
-    repository, _, version = name.partition("/")[2].rpartition(":")
+    repository, version = _repository_and_version(tag)
     if conflict := name_conflict(here, tag, name, repository, version):
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
-    begin_change(here.members[0].name, f"push {name}")
+    is_new, change = _is_new(site, tag), _first_push(site, tag, Status.CHANGED)
+    begin_change(change.host, change.step)
     ((host, output),) = here.run(round_trip_script(site, tag, name), deadline=DEADLINE).items()
     commands = {command.name: command for command in _commands(output)}
+    is_pushed = "push" in commands and commands["push"].status == 0
+    if is_new and (is_pushed or not _is_new(site, tag)):  # a push can arrive although Docker's answer is lost
+        change.record()
     for command in commands.values():
         result = command.digest or command.last_line or f"{tag} is also {name}"
         rows.append((command.name, host, f"{'✗' if command.status else '✓'} {result}"))

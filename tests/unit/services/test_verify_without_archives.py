@@ -90,14 +90,9 @@ def test_an_adopted_image_needs_an_archive_only_if_a_host_lacks_it(
             planned(site, mode, "", monkeypatch)
 
 
-def test_a_plan_names_the_image_that_its_apply_leaves_in_the_registry(tmp_path: Path) -> None:
-    site = images_site(tmp_path)
-    outcome = checks.round_trip(Hosts.of(site, mode=Mode.PLAN))
-    assert outcome.text.endswith(f"`apply` pushes {checks.round_trip_image(site)}, which stays in the registry")
-    assert "`apply` pushes" not in checks.round_trip(Hosts.of(adopted(tmp_path), mode=Mode.PLAN)).text
-
-
-def test_nothing_is_pushed_without_an_archive(tmp_path: Path) -> None:
+def test_nothing_is_pushed_without_an_archive(tmp_path: Path, emitted: list[events.Event]) -> None:
+    checks.plan_push(Hosts.of(adopted(tmp_path), mode=Mode.PLAN))
+    assert emitted == []
     outcome = checks.round_trip(Hosts.of(adopted(tmp_path), mode=Mode.APPLY))
     assert (outcome.holds, outcome.evaluated) == (False, False)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,9 +13,11 @@ from local_host import PRESENT, LocalHost
 from model_host import ModelHost, on_models
 from registry_site import ADDRESS, TLS, ZERO, site
 
-from runbook.errors import ManifestUnknown
+from runbook import events
+from runbook.errors import EndpointUnreachable, ManifestUnknown
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.targets import Targets
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import Piece, question
@@ -71,6 +74,77 @@ def test_an_image_is_named_after_the_registry(tag: str, name: str) -> None:
 def test_a_plan_pushes_nothing() -> None:
     outcome = checks.round_trip(FakeHosts())  # type: ignore[arg-type]
     assert (outcome.holds, outcome.evaluated) == (False, False)
+
+
+USERLAND = f'  userland: {{tag: "lab/userland:1", file: u.tar, sha256: "{ZERO}"}}\n'
+PUSH = ("node1", f"push {ADDRESS}/lab/userland:1")
+
+
+def steps(emitted: list[events.Event]) -> list[tuple[object, ...]]:
+    results = [event for event in emitted if event["event"] == "step"]
+    return [(step["host"], step["step"], step["status"], step.get("uncertain", False)) for step in results]
+
+
+def test_a_plan_shows_the_push_until_the_registry_has_the_image(
+    registry: FakeRegistry, emitted: list[events.Event]
+) -> None:
+    hosts = Hosts.of(site(images=USERLAND))
+    checks.plan_push(hosts)
+    registry.push("lab/userland", "1", "layer")
+    checks.plan_push(hosts)
+    assert steps(emitted) == [(*PUSH, "would change", False)]
+
+
+def test_the_push_is_uncertain_without_an_answer(registry: FakeRegistry, emitted: list[events.Event]) -> None:
+    def refuse(request: str) -> None:
+        raise EndpointUnreachable("connection refused")
+
+    registry.before = refuse
+    checks.plan_push(Hosts.of(site(images=USERLAND)))
+    assert steps(emitted) == [(*PUSH, "would change", True)]
+
+
+@pytest.mark.parametrize(
+    ("mode", "selected"), [(Mode.VERIFY, None), (Mode.APPLY, None), (Mode.PLAN, frozenset({"node1"}))]
+)
+@pytest.mark.usefixtures("registry")
+def test_only_a_plan_of_all_hosts_shows_the_push(
+    emitted: list[events.Event], mode: Mode, selected: frozenset[str] | None
+) -> None:
+    checks.plan_push(replace(Hosts.of(site(images=USERLAND), mode=mode), targets=Targets(selected=selected)))
+    assert steps(emitted) == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "printed", "is_change"),
+    [
+        (False, True, "command=push 0 \n", True),
+        (False, True, "", True),
+        (False, False, "command=push 1 \n", False),
+        (True, True, "command=push 0 \n", False),
+    ],
+    ids=["first", "answer lost", "refused", "repeated"],
+)
+def test_a_new_image_is_a_change_even_if_the_check_fails(
+    registry: FakeRegistry,
+    emitted: list[events.Event],
+    monkeypatch: pytest.MonkeyPatch,
+    before: bool,
+    after: bool,
+    printed: str,
+    is_change: bool,
+) -> None:
+    def run(*_: object, **__: object) -> dict[str, Output]:
+        if after:
+            registry.push("lab/userland", "1", "layer")
+        return {"node1": Output(printed, "", 0)}
+
+    if before:
+        registry.push("lab/userland", "1", "layer")
+    monkeypatch.setattr(checks, "name_conflict", lambda *_: "")
+    monkeypatch.setattr(Hosts, "run", run)
+    assert not checks.round_trip(Hosts.of(site(images=USERLAND), mode=Mode.APPLY)).holds
+    assert steps(emitted) == ([(*PUSH, "changed", False)] if is_change else [])
 
 
 OTHER = f"sha256:{'b' * 64}"
