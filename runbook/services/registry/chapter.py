@@ -178,10 +178,10 @@ class RegistryChapter(ChapterWithApps):
         rollout on selected hosts, only check that the image exists and is complete.
         """
         self._surveyed = None
-        checks.plan_push(self.hosts())
         verifying = checks.only_stored(self.hosts())
         claim = "the image pushed earlier is complete" if verifying else "an image can be pushed and pulled back"
-        return self.check(claim, lambda: checks.round_trip(self.hosts()))
+        with checks.recording_push(self.hosts()):
+            return self.check(claim, lambda: checks.round_trip(self.hosts()))
 
     @section("7.4.6 repositories", "Repositories")
     def repositories(self) -> Table:

@@ -11,13 +11,14 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 import pandas as pd
 
-from runbook.errors import NotFound, ServiceError
+from runbook.errors import NotFound, RunbookError, ServiceError
 from runbook.facts import HostFacts
 from runbook.facts.images import InspectedImage
 from runbook.remote.changing import begin_change
@@ -253,7 +254,7 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     """Push an image from the registry's host, then check that this host and another one pull the same image.
 
     This happens only in apply mode: plan mode does not evaluate the check. Verify mode checks `stored` instead, and so
-    does a rollout on selected hosts. The image stays, so its first push is recorded as a change (see `plan_push`).
+    does a rollout on selected hosts. The image stays, so call this inside `recording_push`.
     """
     if only_stored(hosts):
         return stored(hosts)
@@ -274,31 +275,52 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
     return CheckOutcome(True, f"{name} is {digest[:19]}… everywhere", pd.DataFrame(rows, columns=_COLUMNS))
 
 
-def plan_push(hosts: Hosts) -> None:
-    """In plan mode, record the image that `round_trip` would add to the registry as a change.
+@contextmanager
+def recording_push(hosts: Hosts) -> Iterator[None]:
+    """Record the image that the check `round_trip` adds to the registry as one change, however often it is tried.
 
-    The change is uncertain if the registry cannot be asked, for example because it does not run yet.
+    A plan records the change that is due; it is uncertain if the registry cannot be asked. In apply mode that raises
+    ServiceError, before anything is pushed.
     """
     site, tag = hosts.site, round_trip_image(hosts.site)
-    if hosts.mode is not Mode.PLAN or hosts.targets.selected is not None or tag is None:
-        return
-    change = _first_push(site, tag, Status.WOULD_CHANGE)
-    try:
-        if _is_new(site, tag):
-            change.record()
-    except ServiceError:
-        replace(change, uncertain=True).record()
+    if tag is None or hosts.mode is Mode.VERIFY or hosts.targets.selected is not None:
+        yield
+    elif hosts.mode is Mode.PLAN:
+        if not (is_there := _is_there_if_known(site, tag)):
+            _record_push(site, tag, Status.WOULD_CHANGE, uncertain=is_there is None)
+        yield
+    elif _is_there(site, tag):
+        yield
+    else:
+        try:
+            yield
+        except RunbookError:
+            if _is_there_if_known(site, tag):  # otherwise the record shows a change that began, without a result
+                _record_push(site, tag, Status.CHANGED)
+            raise
+        _record_push(site, tag, Status.CHANGED)
 
 
-def _first_push(site: Site, tag: str, status: Status) -> StepResult:
-    name = name_in_registry(site.registry_address or "", tag)
-    return StepResult(site.having("registry")[0].name, f"push {name}", status, "a test image; it stays in the registry")
+def _record_push(site: Site, tag: str, status: Status, *, uncertain: bool = False) -> None:
+    summary = "a test image, if the registry lacks it once it answers" if uncertain else "a test image, which stays"
+    StepResult(*_host_and_label(site, tag), status, summary, uncertain=uncertain).record()
 
 
-def _is_new(site: Site, tag: str) -> bool:
-    """Return whether the registry lacks the name under which the image `tag` is pushed. Raises ServiceError."""
+def _host_and_label(site: Site, tag: str) -> tuple[str, str]:
+    return site.having("registry")[0].name, f"push {name_in_registry(site.registry_address or '', tag)}"
+
+
+def _is_there(site: Site, tag: str) -> bool:
+    """Return whether the registry has the name under which the image `tag` is pushed. Raises ServiceError."""
     with Registry.of(site) as registry:
-        return registry.find_digest(*_repository_and_version(tag)) is None
+        return registry.find_digest(*_repository_and_version(tag)) is not None
+
+
+def _is_there_if_known(site: Site, tag: str) -> bool | None:
+    try:
+        return _is_there(site, tag)
+    except ServiceError:
+        return None
 
 
 def _repository_and_version(tag: str) -> tuple[str, str]:
@@ -316,13 +338,9 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     repository, version = _repository_and_version(tag)
     if conflict := name_conflict(here, tag, name, repository, version):
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
-    is_new, change = _is_new(site, tag), _first_push(site, tag, Status.CHANGED)
-    begin_change(change.host, change.step)
+    begin_change(*_host_and_label(site, tag))
     ((host, output),) = here.run(round_trip_script(site, tag, name), deadline=DEADLINE).items()
     commands = {command.name: command for command in _commands(output)}
-    is_pushed = "push" in commands and commands["push"].status == 0
-    if is_new and (is_pushed or not _is_new(site, tag)):  # a push can arrive although Docker's answer is lost
-        change.record()
     for command in commands.values():
         result = command.digest or command.last_line or f"{tag} is also {name}"
         rows.append((command.name, host, f"{'✗' if command.status else '✓'} {result}"))

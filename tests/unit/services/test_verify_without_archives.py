@@ -91,10 +91,10 @@ def test_an_adopted_image_needs_an_archive_only_if_a_host_lacks_it(
 
 
 def test_nothing_is_pushed_without_an_archive(tmp_path: Path, emitted: list[events.Event]) -> None:
-    checks.plan_push(Hosts.of(adopted(tmp_path), mode=Mode.PLAN))
-    assert emitted == []
-    outcome = checks.round_trip(Hosts.of(adopted(tmp_path), mode=Mode.APPLY))
-    assert (outcome.holds, outcome.evaluated) == (False, False)
+    hosts = Hosts.of(adopted(tmp_path), mode=Mode.APPLY)
+    with checks.recording_push(hosts):
+        outcome = checks.round_trip(hosts)
+    assert (outcome.holds, outcome.evaluated, emitted) == (False, False, [])
 
 
 @pytest.mark.parametrize(

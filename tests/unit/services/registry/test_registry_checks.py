@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from model_host import ModelHost, on_models
 from registry_site import ADDRESS, TLS, ZERO, site
 
 from runbook import events
-from runbook.errors import EndpointUnreachable, ManifestUnknown
+from runbook.errors import CheckFailed, EndpointUnreachable, ManifestUnknown
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.targets import Targets
@@ -80,70 +81,68 @@ USERLAND = f'  userland: {{tag: "lab/userland:1", file: u.tar, sha256: "{ZERO}"}
 PUSH = ("node1", f"push {ADDRESS}/lab/userland:1")
 
 
+def recording(mode: Mode, selected: frozenset[str] | None = None) -> AbstractContextManager[None]:
+    hosts = Hosts.of(site(images=USERLAND), mode=mode)
+    return checks.recording_push(replace(hosts, targets=Targets(selected=selected)))
+
+
 def steps(emitted: list[events.Event]) -> list[tuple[object, ...]]:
-    results = [event for event in emitted if event["event"] == "step"]
-    return [(step["host"], step["step"], step["status"], step.get("uncertain", False)) for step in results]
+    return [(step["host"], step["step"], step["status"], step.get("uncertain", False)) for step in emitted]
 
 
-def test_a_plan_shows_the_push_until_the_registry_has_the_image(
-    registry: FakeRegistry, emitted: list[events.Event]
+def refuse(request: str) -> None:
+    raise EndpointUnreachable("connection refused")
+
+
+@pytest.mark.parametrize(("mode", "status"), [(Mode.PLAN, "would change"), (Mode.APPLY, "changed")])
+def test_only_the_first_push_is_a_change(
+    registry: FakeRegistry, emitted: list[events.Event], mode: Mode, status: str
 ) -> None:
-    hosts = Hosts.of(site(images=USERLAND))
-    checks.plan_push(hosts)
-    registry.push("lab/userland", "1", "layer")
-    checks.plan_push(hosts)
-    assert steps(emitted) == [(*PUSH, "would change", False)]
-
-
-def test_the_push_is_uncertain_without_an_answer(registry: FakeRegistry, emitted: list[events.Event]) -> None:
-    def refuse(request: str) -> None:
-        raise EndpointUnreachable("connection refused")
-
-    registry.before = refuse
-    checks.plan_push(Hosts.of(site(images=USERLAND)))
-    assert steps(emitted) == [(*PUSH, "would change", True)]
-
-
-@pytest.mark.parametrize(
-    ("mode", "selected"), [(Mode.VERIFY, None), (Mode.APPLY, None), (Mode.PLAN, frozenset({"node1"}))]
-)
-@pytest.mark.usefixtures("registry")
-def test_only_a_plan_of_all_hosts_shows_the_push(
-    emitted: list[events.Event], mode: Mode, selected: frozenset[str] | None
-) -> None:
-    checks.plan_push(replace(Hosts.of(site(images=USERLAND), mode=mode), targets=Targets(selected=selected)))
-    assert steps(emitted) == []
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "printed", "is_change"),
-    [
-        (False, True, "command=push 0 \n", True),
-        (False, True, "", True),
-        (False, False, "command=push 1 \n", False),
-        (True, True, "command=push 0 \n", False),
-    ],
-    ids=["first", "answer lost", "refused", "repeated"],
-)
-def test_a_new_image_is_a_change_even_if_the_check_fails(
-    registry: FakeRegistry,
-    emitted: list[events.Event],
-    monkeypatch: pytest.MonkeyPatch,
-    before: bool,
-    after: bool,
-    printed: str,
-    is_change: bool,
-) -> None:
-    def run(*_: object, **__: object) -> dict[str, Output]:
-        if after:
+    for _ in range(2):
+        with recording(mode):
             registry.push("lab/userland", "1", "layer")
-        return {"node1": Output(printed, "", 0)}
+        assert steps(emitted) == [(*PUSH, status, False)]
 
-    if before:
-        registry.push("lab/userland", "1", "layer")
-    monkeypatch.setattr(checks, "name_conflict", lambda *_: "")
-    monkeypatch.setattr(Hosts, "run", run)
-    assert not checks.round_trip(Hosts.of(site(images=USERLAND), mode=Mode.APPLY)).holds
+
+def test_a_silent_registry_makes_the_plan_uncertain(registry: FakeRegistry, emitted: list[events.Event]) -> None:
+    registry.before = refuse
+    with recording(Mode.PLAN):
+        assert steps(emitted) == [(*PUSH, "would change", True)]
+    assert "if the registry lacks it" in emitted[0]["summary"]
+
+
+def test_nothing_is_pushed_to_a_silent_registry(registry: FakeRegistry) -> None:
+    registry.before = refuse
+    with pytest.raises(EndpointUnreachable), recording(Mode.APPLY):
+        pytest.fail("the check has run")
+
+
+@pytest.mark.parametrize(
+    ("mode", "selected"), [(Mode.VERIFY, None), (Mode.PLAN, frozenset({"node1"})), (Mode.APPLY, frozenset({"node1"}))]
+)
+def test_a_run_that_pushes_nothing_records_no_push(
+    registry: FakeRegistry, emitted: list[events.Event], mode: Mode, selected: frozenset[str] | None
+) -> None:
+    with recording(mode, selected):
+        assert not registry.requests
+    assert emitted == []
+
+
+@pytest.mark.parametrize(
+    ("has_arrived", "answers", "is_change"), [(True, True, True), (False, True, False), (True, False, False)]
+)
+def test_after_a_failed_check_the_registry_says_whether_it_has_changed(
+    registry: FakeRegistry, emitted: list[events.Event], has_arrived: bool, answers: bool, is_change: bool
+) -> None:
+    def fail() -> None:
+        if has_arrived:
+            registry.push("lab/userland", "1", "layer")
+        if not answers:
+            registry.before = refuse
+        raise CheckFailed("a disk is full")
+
+    with pytest.raises(CheckFailed, match="a disk is full"), recording(Mode.APPLY):
+        fail()
     assert steps(emitted) == ([(*PUSH, "changed", False)] if is_change else [])
 
 
