@@ -91,7 +91,7 @@ check: environment ## formatting, lint, types, import layers, declared dependenc
 
 .PHONY: quick
 quick: check ## checks, the simulation, and unit tests without the mark `slow`; needs no root and no lab
-	$(PYTEST) -n $(JOBS) -m 'not slow and not lock' tests/simulation tests/unit rehearsal/tests/unit
+	$(PYTEST) -n $(JOBS) -m 'not slow and not long and not lock' tests/simulation tests/unit rehearsal/tests/unit
 
 # Client libraries of other projects for the contract tests. The file explains why they are installed separately.
 $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(VENV)/.ready
@@ -144,11 +144,11 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 .PHONY: test-operations
 test-operations: environment ## the tests of operations that take minutes on the lab
 	$(call need,age createrepo_c:createrepo-c ip:iproute2 ssh:openssh-client)
-	$(PYTEST) --durations 15 -m operations tests/lab tests/contract/mysql
+	$(PYTEST) --durations 15 -m 'long and not long(part="sweep")' tests/lab tests/contract/mysql
 
 .PHONY: sweep
 sweep: environment ## kill rollouts on the lab at many moments, and resume them
-	$(PYTEST) -m sweep tests/lab/test_resume.py
+	$(PYTEST) -m long tests/lab/test_resume.py
 
 .PHONY: soak
 soak: soak-simulation soak-lab soak-bank ## search for violations of the three promises: the three targets below, with one SEED (45 minutes)

@@ -50,17 +50,6 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _OneLab
     return _OneLab(config, log)
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Keep one processor free for the tests on nodes, which determine how long the suite takes.
-
-    `nice` would not do: Linux shares time between sessions (sched(7), autogroup), and each browser starts its own.
-    """
-    if "PYTEST_XDIST_WORKER" in os.environ and ON_NODES.match(item.session.items[0].nodeid):
-        processors = sorted(os.sched_getaffinity(os.getppid()))
-        os.sched_setaffinity(0, processors if ON_NODES.match(item.nodeid) else processors[1:] or processors)
-
-
 @pytest.hookimpl(tryfirst=True)  # before tests are deselected
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     refuse_unjustified(items)

@@ -13,7 +13,7 @@ from runbook.operations.adopt import Access, Adoption, adopt
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 
-pytestmark = [pytest.mark.operations, pytest.mark.usefixtures("rolled_out")]
+pytestmark = [pytest.mark.long(part="readings"), pytest.mark.usefixtures("rolled_out")]
 
 
 @pytest.fixture(scope="module")

@@ -49,14 +49,14 @@ def rollout(site_file: Path, *options: str) -> Journal:
     return journal
 
 
-@pytest.mark.operations
+@pytest.mark.long(part="readings")
 def test_nine_chapters_are_verified(lab: Lab, ask: Ask, operate: Operate, behind: Path) -> None:
     with firewalled(lab, ask):
         journal = rollout(behind, "--mode", "verify")
     assert "(through SSH)" in str(journal.check("the web UI answers"))
 
 
-@pytest.mark.operations
+@pytest.mark.long(part="readings")
 def test_nine_chapters_are_rolled_out_on_new_nodes(lab: Lab, ask: Ask, behind: Path) -> None:
     lab.reset(*lab.nodes)
     for node in lab.nodes:  # as in the fixture `rolled_out`, for the modules that share the cluster afterwards
@@ -122,7 +122,7 @@ def test_refusals_of_the_real_sshd_are_told_apart(
         assert len(Ensemble.ask(site).unknown) == len(lab.nodes)
 
 
-@pytest.mark.parametrize("asked", [True, pytest.param(False, marks=pytest.mark.operations)])
+@pytest.mark.parametrize("asked", [True, pytest.param(False, marks=pytest.mark.long(part="readings"))])
 def test_lock_survives_the_loss_of_the_host_that_carries_it(
     lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked: bool
 ) -> None:

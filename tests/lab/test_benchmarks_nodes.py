@@ -15,7 +15,7 @@ from chapters import CHECKOUT, Operate
 from benchmarks import backup_database, distance, images, rollout, status
 from rehearsal import Lab
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="guides")
 
 ALONE = ["--rounds", "1", "--no-ansible", "--no-save"]
 

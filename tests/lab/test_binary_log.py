@@ -16,7 +16,7 @@ from restore_desk import Desk
 from rehearsal import Lab
 from rehearsal.waiting import next_second
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="backups")
 
 PAGE = "replay-the-binary-log"
 ORDERS = "SELECT * FROM {}.orders ORDER BY id"

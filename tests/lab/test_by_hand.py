@@ -29,7 +29,7 @@ from runbook.services.overview import preflight
 from runbook.services.overview.chapter import Overview
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="layouts")
 
 RUNBOOK = str(Path(sys.executable).parent / "runbook")
 SCRIPT = Path(__file__).with_name("by_hand.sh").read_text()

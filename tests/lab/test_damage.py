@@ -28,7 +28,7 @@ from soak.schedule import HOSTS
 from rehearsal import Lab
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="backups")
 
 Action = Callable[[Any], object]
 

@@ -85,7 +85,9 @@ def test_stopped_slave_is_not_drained_while_its_tasks_run(
         assert not masters.leader().draining()
 
 
-@pytest.mark.parametrize("then", ["return_slaves", pytest.param("drain_slaves", marks=pytest.mark.operations)])
+@pytest.mark.parametrize(
+    "then", ["return_slaves", pytest.param("drain_slaves", marks=pytest.mark.long(part="members"))]
+)
 def test_unhealthy_replacement_leaves_the_task_serving(
     operate: Operate, site: Site, marathon: Marathon, lab: Lab, ask: Ask, then: str
 ) -> None:
@@ -114,7 +116,7 @@ def test_unhealthy_replacement_leaves_the_task_serving(
         follow(marathon, marathon.delete("a-picky", force=True))
 
 
-@pytest.mark.operations
+@pytest.mark.long(part="members")
 def test_hosts_are_maintained_in_turn_until_the_command_fails(
     operate: Operate, site: Site, marathon: Marathon, tmp_path: Path
 ) -> None:

@@ -35,7 +35,10 @@ def leaves_no_trace(lab: Lab, ask: Ask, site: Site, operate: Operate) -> Iterato
 
 @pytest.mark.parametrize(
     ("drill", "host", "affected"),
-    [("marathon-leader", "", {"Marathon"}), *(pytest.param(*case, marks=pytest.mark.operations) for case in SLOW)],
+    [
+        ("marathon-leader", "", {"Marathon"}),
+        *(pytest.param(*case, marks=pytest.mark.long(part="members")) for case in SLOW),
+    ],
 )
 def test_cluster_takes_over_and_recovers(operate: Operate, drill: str, host: str, affected: set[str]) -> None:
     planned = operate("failover_drill", mode="plan", drill=drill, host=host)

@@ -22,7 +22,7 @@ from rehearsal import Lab
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="export")
 
 TARGETS = ("kubernetes", "compose")
 WITHOUT_IMAGE = "plain|named-user|decided-user"

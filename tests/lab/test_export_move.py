@@ -28,7 +28,7 @@ from runbook.services.marathon.deployments import follow
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="export")
 
 PAGE = (Path(__file__).parents[2] / "docs/how-to/move-the-data.md").read_text()
 DECIDE, PREPARE, PACK, FILL, START, COMPOSE = re.findall(r"(?s)```\w+\n(.*?)```", PAGE)

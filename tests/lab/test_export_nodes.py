@@ -22,7 +22,7 @@ from runbook.services.marathon.deployments import follow
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="export")
 
 Compose = Callable[..., subprocess.CompletedProcess[str]]
 

@@ -32,7 +32,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="export")
 
 Json = dict[str, Any]
 Table = dict[tuple[str, str], str]

@@ -19,7 +19,7 @@ from runbook.services.marathon.deployments import follow
 from runbook.services.registry.client import Registry
 from runbook.site import Site
 
-pytestmark = [pytest.mark.operations, pytest.mark.usefixtures("operate")]
+pytestmark = [pytest.mark.long(part="export"), pytest.mark.usefixtures("operate")]
 
 FACTS = ImageFacts("/tmp", "1000", ((7311, "tcp"),), ("/data",))
 LOCAL = "survey:1"

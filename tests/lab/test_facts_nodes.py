@@ -25,7 +25,7 @@ from runbook.remote import checks
 from runbook.remote.engine.run import _StepRun
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="readings")
 
 SECRET = "Tr0ub4dor-in-a-fact"
 

@@ -26,7 +26,7 @@ from rehearsal.waiting import until
 from runbook.fleet import FleetRun
 from runbook.records import journal, record
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="guides")
 
 CONTROL = "203.0.113"
 """The network between the scheduler and the workers, from a range for documentation (RFC 5737)."""

@@ -28,7 +28,7 @@ from rehearsal.layouts import LAYOUTS
 from rehearsal.layouts.installer import lay_out
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="layouts")
 
 FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3", "debian": "node1", "containers": "node2"}
 """The node whose address `adopt` is given."""

@@ -24,7 +24,7 @@ from runbook.services.mesos.checks import Registrations, masters_of
 from runbook.site import Site
 from runbook.store import Identities, Store
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="rebuild")
 
 REBUILT = "rpm -q --qf '%{BUILDHOST}\n' mesos docker-engine"
 

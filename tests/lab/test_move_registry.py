@@ -66,7 +66,7 @@ def test_registry_moves_and_returns(operate: Operate, site: Site, lab: Lab, ask:
         ask(node, f"rm -r /etc/docker/certs.d/{moved.registry_address}")
 
 
-@pytest.mark.operations
+@pytest.mark.long(part="members")
 def test_registry_moves_with_its_images_and_clients(
     operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

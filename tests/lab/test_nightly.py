@@ -18,7 +18,7 @@ from nightly.workstation import GUIDE, HOME, Workstation
 
 from rehearsal import Lab
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="backups")
 
 ORDERS = "SELECT * FROM shop.orders ORDER BY id"
 DELETED = "FROM shop.orders WHERE id BETWEEN 901 AND 1010"

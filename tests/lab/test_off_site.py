@@ -16,7 +16,7 @@ from nightly.workstation import GUIDE, HOME, Workstation
 
 from rehearsal import Lab
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="backups")
 
 PAGE = "keep-backups-off-site"
 REMOTE = "node3"

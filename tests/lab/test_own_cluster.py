@@ -24,7 +24,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="changes")
 
 PATIENCE = 300.0
 PASSWORD = "a-password-of-this-test"

@@ -31,7 +31,7 @@ from rehearsal.network import PREFIX
 from runbook.site import Site
 from runbook.site.software import Software
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="rebuild")
 
 Run = Callable[..., str]
 

@@ -11,7 +11,12 @@ from releases import RELEASES
 
 from runbook.records.record import all_of, history_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.operations, pytest.mark.usefixtures("operate"), pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.lab,
+    pytest.mark.long(part="readings"),
+    pytest.mark.usefixtures("operate"),
+    pytest.mark.timeout(1800),
+]
 
 
 def test_the_first_notebooks_roll_out_all_chapters(site_file: Path, tmp_path: Path) -> None:

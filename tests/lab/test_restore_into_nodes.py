@@ -18,7 +18,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
-pytestmark = [pytest.mark.operations, pytest.mark.usefixtures("operate")]
+pytestmark = [pytest.mark.long(part="backups"), pytest.mark.usefixtures("operate")]
 
 ORDERS = "SELECT * FROM shop.orders ORDER BY id"
 

@@ -132,7 +132,7 @@ def check_end(command: Command, lab: Lab, ask: Ask, chapters: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "victim"), [*SHORT, *(pytest.param(*case, marks=pytest.mark.sweep) for case in SWEEP)]
+    ("line", "victim"), [*SHORT, *(pytest.param(*case, marks=pytest.mark.long(part="sweep")) for case in SWEEP)]
 )
 def test_killed_rollout_ends_like_an_undisturbed_one(
     command: Command, lab: Lab, ask: Ask, line: int, victim: str
@@ -152,7 +152,7 @@ def test_killed_rollout_ends_like_an_undisturbed_one(
     check_end(command, lab, ask, "1-3")
 
 
-@pytest.mark.parametrize("fault", ["frozen", pytest.param("cut off", marks=pytest.mark.sweep)])
+@pytest.mark.parametrize("fault", ["frozen", pytest.param("cut off", marks=pytest.mark.long(part="sweep"))])
 def test_node_that_is_silent_for_a_while_is_changed_in_the_end(
     command: Command, lab: Lab, ask: Ask, fault: str
 ) -> None:
@@ -178,7 +178,7 @@ def test_node_that_is_silent_for_a_while_is_changed_in_the_end(
     check_end(command, lab, ask, "1")
 
 
-@pytest.mark.sweep
+@pytest.mark.long(part="sweep")
 @pytest.mark.parametrize("names", ["SIGINT", "SIGINT SIGINT", "SIGTERM"])
 def test_signal_during_a_rolling_restart_closes_the_record(command: Command, lab: Lab, ask: Ask, names: str) -> None:
     with command.applying("1") as process:
@@ -192,7 +192,7 @@ def test_signal_during_a_rolling_restart_closes_the_record(command: Command, lab
     check_end(command, lab, ask, "1")
 
 
-@pytest.mark.sweep
+@pytest.mark.long(part="sweep")
 def test_rebooted_node_gets_its_zookeeper_again(command: Command, lab: Lab, ask: Ask) -> None:
     with command.applying("1-3") as process:
         wait_for(lambda: any(entry.get("chapter") == "2" for entry in command.entries()))
@@ -206,7 +206,7 @@ def test_rebooted_node_gets_its_zookeeper_again(command: Command, lab: Lab, ask:
     check_end(command, lab, ask, "1-3")
 
 
-@pytest.mark.sweep
+@pytest.mark.long(part="sweep")
 def test_full_disk_on_a_node_leaves_its_file_as_it_was(command: Command, lab: Lab, ask: Ask) -> None:
     node, conf = lab.nodes[-1], "/etc/zookeeper/conf"
     before = ask(node, f"cat {conf}/zoo.cfg")

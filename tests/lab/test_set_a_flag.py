@@ -19,7 +19,7 @@ from rehearsal import Lab, Node
 from runbook.site import Site
 from runbook.site.declared import DECLARED_IN, DaemonRole
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="changes")
 
 GUIDE = (CHECKOUT / "docs/how-to/set-a-flag.md").read_text()
 OF_SITE, OF_HOST = map(yaml.safe_load, re.findall(r"(?ms)^```yaml\n(.*?)^```", GUIDE))

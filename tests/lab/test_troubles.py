@@ -19,7 +19,7 @@ from troubles.trouble import Choice, Trouble
 from rehearsal import Lab
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="troubles")
 
 TROUBLES = [trouble for area in (apps, hosts, zookeeper, mesos, docker) for trouble in area.TROUBLES]
 USUAL = ("daemon.not-at-boot", "app.fails-repeatedly", "docker.exited-containers")

@@ -20,7 +20,7 @@ from chapters import CHECKOUT, Journal, Operate, changed, is_settled
 from runbook.concurrency import poll
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="guides")
 
 TUTORIAL = (CHECKOUT / "docs" / "tutorial.md").read_text(encoding="utf-8")
 BLOCKS = [block.splitlines() for block in re.findall(r"(?ms)^```sh\n(.*?)^```", TUTORIAL)]

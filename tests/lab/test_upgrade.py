@@ -24,7 +24,7 @@ from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.table import Component
 from runbook.site import Site
 
-pytestmark = [pytest.mark.operations, pytest.mark.usefixtures("operate")]
+pytestmark = [pytest.mark.long(part="changes"), pytest.mark.usefixtures("operate")]
 
 LATER = "0.28.1-1"
 REPACKAGE = r"""

@@ -25,7 +25,7 @@ from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.site import Site
 
-pytestmark = pytest.mark.operations
+pytestmark = pytest.mark.long(part="changes")
 
 ROOT = "/opt/second"
 ZK, CONF, DATA, TXNS = f"{ROOT}/home/bin/zkServer.sh", f"{ROOT}/conf", f"{ROOT}/data", f"{ROOT}/txns"

@@ -25,47 +25,6 @@ from runbook.services.common.machines import is_relative
 from runbook.services.mesos import host_names
 from runbook.site import Site
 
-SLOW = (
-    "cli/test_cli_operate.py",
-    "cli/test_cli_output.py",
-    "cli/test_embedded_programs.py",
-    "cli/test_listening.py",
-    "console/test_console_server.py",
-    "facts/test_fact_faults.py",
-    "fleet/test_fleet_commands.py",
-    "fleet/test_fleet_jobs.py",
-    "operations/adopt/test_adopt_any_cluster.py",
-    "operations/backup/test_backup_data.py",
-    "operations/backup/test_backup_znodes.py",
-    "project/test_backup_benchmarks.py",
-    "project/test_benchmarks.py",
-    "project/test_scripts_of_centos7.py",
-    "project/test_stages.py",
-    "project/test_wheel.py",
-    "remote/test_routes.py",
-    "rollout/test_approving.py",
-    "rollout/test_choices.py",
-    "rollout/test_forked_kernels.py",
-    "rollout/test_plan_inputs.py",
-    "rollout/test_rollout.py",
-    "rollout/test_rollout_engine.py",
-    "rollout/test_rollout_resume.py",
-    "rollout/test_rollout_side_by_side.py",
-    "rollout/test_rollout_signals.py",
-    "services/marathon/test_own_apps_rollout.py",
-    "test_exit_handlers.py",
-    "test_own.py",
-)
-"""The files that `make quick` leaves out. Most of them start kernels, servers or whole commands."""
-
-
-@pytest.hookimpl(tryfirst=True)  # before tests are deselected
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    slow = {Path(__file__).parent / file for file in SLOW}
-    for item in items:
-        if item.path in slow:
-            item.add_marker(pytest.mark.slow)
-
 
 @pytest.fixture(autouse=True, scope="session")
 def no_system_logs() -> Iterator[None]:

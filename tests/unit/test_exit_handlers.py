@@ -14,6 +14,8 @@ from runbook.concurrency import poll
 from runbook.records import record
 from runbook.rollout.kernels.kernelspecs import KERNEL, OwnPython
 
+pytestmark = pytest.mark.slow
+
 FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]
 PAGE = f"""
 import signal, threading, time

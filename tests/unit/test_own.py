@@ -22,6 +22,8 @@ from runbook.rollout.masking import register_secrets
 from runbook.secrets import redact
 from runbook.site import Site
 
+pytestmark = pytest.mark.slow
+
 SITE = Path("parameters/mine.yml")
 HOST = "name: mine\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"
 STATE_AT_HOME = '\nimport runbook.remote.ssh.state_directory\n\nrunbook.remote.step.STATE_DIR = "state"\n'

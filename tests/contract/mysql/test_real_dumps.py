@@ -317,7 +317,7 @@ def test_damaged_files_fail_alone_and_are_restored(bench: Bench) -> None:
     assert bench.part().compare(partial) == ()
 
 
-@pytest.mark.operations  # MySQL takes half a minute to crash
+@pytest.mark.long(part="servers")  # MySQL takes half a minute to crash
 def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) -> None:
     values = ", ".join(f"({number}, REPEAT('x', 1000))" for number in range(200))
     empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT PRIMARY KEY, b TEXT)", f"INSERT INTO d.t VALUES {values}")

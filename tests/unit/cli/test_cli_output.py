@@ -13,6 +13,8 @@ import pytest
 
 from runbook.cli import EXIT_STATUSES, main
 
+pytestmark = pytest.mark.slow
+
 SITE = """\
 name: demo
 zookeeper: {allow_even: true}

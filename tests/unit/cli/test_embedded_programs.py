@@ -18,6 +18,8 @@ from open_site import opened
 from runbook.rollout.kernels.engine import RunbookEngine
 from runbook.rollout.kernels.kernel import NotebookKernel
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 
 

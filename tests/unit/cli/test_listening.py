@@ -18,6 +18,8 @@ from test_cli_output import commands
 
 from runbook.cli import main
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 STARTED = (
     "open",

@@ -16,6 +16,8 @@ from loopback import Loopback, answer
 from runbook.cli import main
 from runbook.pages import server
 
+pytestmark = pytest.mark.slow
+
 PING = answer(200, {}, **{"Docker-Distribution-Api-Version": "registry/2.0"})
 UPGRADE = {
     "Connection": "Upgrade",

@@ -70,6 +70,8 @@ from runbook.remote.engine import fetching
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.daemon.steps import BlockUnitStart
 
+pytestmark = pytest.mark.slow
+
 FIND = ("find", "grep", "base64")
 PROGRAMS = {
     AllContainers(): ("docker",),

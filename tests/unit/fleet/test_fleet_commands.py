@@ -21,7 +21,7 @@ from runbook.fleet import FleetRun
 from runbook.records import record
 from runbook.records.process import start_time
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @pytest.fixture

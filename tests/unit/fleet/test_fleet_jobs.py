@@ -18,7 +18,7 @@ from runbook.fleet.job import SiteAnswer, SiteJob
 from runbook.fleet.order import FleetOrder
 from runbook.records import record
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 RECORDS = Path("outputs/sites/a")
 
 

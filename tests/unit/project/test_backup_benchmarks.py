@@ -11,6 +11,8 @@ from benchmarks import backup_znodes, backups, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 
+pytestmark = pytest.mark.slow
+
 NEEDS_ZOOKEEPER = pytest.mark.skipif(not IS_INSTALLED, reason="ZooKeeper is not installed")
 
 

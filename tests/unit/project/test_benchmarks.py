@@ -22,6 +22,8 @@ from benchmarks.tools import Ansible, Core, all_tools
 from runbook.site import Site
 from runbook.steps import services
 
+pytestmark = pytest.mark.slow
+
 NEEDS_SSHD = pytest.mark.skipif(fleets.SSHD is None, reason="needs sshd (Debian: openssh-server)")
 
 

@@ -28,6 +28,8 @@ from scripts_sent import (
     strings_of_sh,
 )
 
+pytestmark = pytest.mark.slow
+
 PARSERS = {**SHELLS, "busybox": ["busybox", "ash"]}
 """dash, bash in POSIX mode, the bash 4.2 in RUNBOOK_OLD_BASH, if it is set, and the ash of busybox."""
 

@@ -14,6 +14,8 @@ from filelock import FileLock
 
 from tests.stages.results import Stage, git
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 MAKEFILE = f"""\
 first:

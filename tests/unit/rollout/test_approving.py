@@ -27,6 +27,8 @@ from runbook.records import journal
 from runbook.remote.gates.request import GateAnswer
 from runbook.rollout.approvals.terminal import Terminal
 
+pytestmark = pytest.mark.slow
+
 CELLS = ('chapter.end("tag-*", "delete-tag")', 'chapter.end("task-*", "kill-task")')
 
 

@@ -21,6 +21,8 @@ from runbook.rollout.kernels.forked_kernels import ForkedProvisioner
 from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.kernels.kernelspecs import KERNEL
 
+pytestmark = pytest.mark.slow
+
 PROBE = """
 import asyncio, json, os, random, signal, sys, threading
 import numpy

@@ -19,6 +19,8 @@ from runbook.errors import ParameterError, RecordError
 from runbook.interactive import is_interactive
 from runbook.rollout.kernels.engine import RunbookEngine, parameters_of, refuse_unknown
 
+pytestmark = pytest.mark.slow
+
 # papermill runs chapters, with its own engine or with this one
 
 

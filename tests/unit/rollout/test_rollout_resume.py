@@ -26,6 +26,8 @@ from runbook.rollout.locks.lock_files import holder_of
 from runbook.rollout.request import RolloutRequest
 from runbook.site import Site
 
+pytestmark = pytest.mark.slow
+
 PARAMETERS = new_code_cell('site_file = "site.yml"\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
 CELLS = {
     "01_first": ("Ordered", "chapter.change()", "chapter.obey()", "chapter.finish()"),

@@ -31,6 +31,8 @@ from runbook.rollout import progress, side_by_side
 from runbook.rollout.notebooks import notebooks_in
 from runbook.site import Site
 
+pytestmark = pytest.mark.slow
+
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
 OPEN = """\
 import os, time, practice

@@ -21,6 +21,8 @@ from runbook.records.verification import verify
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
 
+pytestmark = pytest.mark.slow
+
 PROGRAM = """
 import signal
 from runbook.cli import main

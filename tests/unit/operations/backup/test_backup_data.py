@@ -28,6 +28,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
 from runbook.store import Backup, Recipients, Store
 
+pytestmark = pytest.mark.slow
+
 HOSTS = 2
 TAR = shutil.which("tar")
 

@@ -52,7 +52,10 @@ from runbook.store import Backup, Recipients, Store
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
 LISTED, LATER = f"web.{uuid.UUID(int=3)}", f"web.{uuid.UUID(int=4)}"
 
-pytestmark = pytest.mark.skipif(not zookeeper_daemon.IS_INSTALLED, reason="ZooKeeper is not installed")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not zookeeper_daemon.IS_INSTALLED, reason="ZooKeeper is not installed"),
+]
 
 
 @pytest.fixture(scope="module")
