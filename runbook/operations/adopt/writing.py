@@ -8,6 +8,7 @@ import re
 import textwrap
 import typing
 from collections.abc import Iterator, Mapping
+from functools import cache
 from io import StringIO
 from pathlib import Path
 from typing import Any
@@ -100,6 +101,7 @@ def _model(model: type[BaseModel], name: str) -> type[BaseModel] | None:
     return sections[0] if sections and typing.get_origin(annotation) not in (dict, tuple) else None
 
 
+@cache  # `inspect` parses the whole schema for each class
 def description_of(model: type[BaseModel], name: str) -> str:
     """Return the description of a field: the comment in the schema, or the first sentence about its model."""
     if comment := " ".join(filter(None, _comments(model, name))):
