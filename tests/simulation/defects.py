@@ -34,13 +34,13 @@ from .simulation import Patching, simulated
 class Defect:
     """`put_back` patches the product. Scenarios about `subject` can then violate the invariant `violates`.
 
-    A `rare` one takes seconds to find, and is left to the long run.
+    `found_by`: the first scenario of seed 1 that does, as `--defects` prints it.
     """
 
     put_back: Patching
     subject: str
     violates: str
-    rare: bool = False
+    found_by: int
 
 
 def _unguarded_deployment(patch: pytest.MonkeyPatch) -> None:
@@ -127,36 +127,36 @@ def _runs(answers: bool) -> Presence:
 
 
 DEFECTS = {
-    "only a section guards MySQL's data": Defect(_unguarded_deployment, "6", "data"),
-    "the limit on masters follows the parameters": Defect(_limit_of_the_parameters, "2", "quorum", rare=True),
-    "--from and --to compare the numbers of sections": Defect(_range_by_numbers, "1", "record"),
-    "a stale draining.json wins over Marathon": Defect(_stale_sizes, "drain", "tasks"),
-    "a stopped slave is taken to run no task": Defect(_closed_port, "drain", "record"),
-    "an approval is kept by gate and host": Defect(_approval_by_host, "3", "tasks"),
-    "an app is judged without the others on its directory": Defect(own_apps.judged_alone, "4", "data"),
-    "tasks of an earlier version count as rolled out": Defect(own_apps.any_task_counts, "4", "record"),
-    "a worse gate replaces one that needs two persons": Defect(approvers.only_the_worst_gate, "6", "approvers"),
-    "a silent member counts as stopped": Defect(_silent_member, "1", "quorum"),
-    "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", rare=True),
-    "another zk_path is written like any setting": Defect(_any_znode, "2", "settings"),
-    "only a daemon's own process guards its znode": Defect(_only_the_own_process, "123", "settings"),
-    "--ip is written beside --ip_discovery_command": Defect(_no_exclusion, "2", "settings"),
-    "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling"),
-    "a slave is upgraded before the masters": Defect(_no_order, "23", "order"),
-    "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route"),
-    "an ensemble out of reach counts as down": Defect(bastion.out_of_reach_is_down, "routes", "lock"),
-    "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore"),
-    "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup"),
-    "the empty schedule of a restarted master is saved": Defect(_any_master_answers, "backup", "backup", rare=True),
+    "only a section guards MySQL's data": Defect(_unguarded_deployment, "6", "data", 2),
+    "the limit on masters follows the parameters": Defect(_limit_of_the_parameters, "2", "quorum", 7),
+    "--from and --to compare the numbers of sections": Defect(_range_by_numbers, "1", "record", 35),
+    "a stale draining.json wins over Marathon": Defect(_stale_sizes, "drain", "tasks", 1),
+    "a stopped slave is taken to run no task": Defect(_closed_port, "drain", "record", 8),
+    "an approval is kept by gate and host": Defect(_approval_by_host, "3", "tasks", 9),
+    "an app is judged without the others on its directory": Defect(own_apps.judged_alone, "4", "data", 2),
+    "tasks of an earlier version count as rolled out": Defect(own_apps.any_task_counts, "4", "record", 13),
+    "a worse gate replaces one that needs two persons": Defect(approvers.only_the_worst_gate, "6", "approvers", 2),
+    "a silent member counts as stopped": Defect(_silent_member, "1", "quorum", 11),
+    "a silent master counts as stopped": Defect(_silent_master, "2", "quorum", 504),
+    "another zk_path is written like any setting": Defect(_any_znode, "2", "settings", 1),
+    "only a daemon's own process guards its znode": Defect(_only_the_own_process, "123", "settings", 1),
+    "--ip is written beside --ip_discovery_command": Defect(_no_exclusion, "2", "settings", 1),
+    "a rerun does not look at earlier hosts": Defect(_no_earlier_hosts, "3", "rolling", 106),
+    "a slave is upgraded before the masters": Defect(_no_order, "23", "order", 1),
+    "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route", 3),
+    "an ensemble out of reach counts as down": Defect(bastion.out_of_reach_is_down, "routes", "lock", 2),
+    "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore", 1),
+    "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup", 1),
+    "the empty schedule of a restarted master is saved": Defect(_any_master_answers, "backup", "backup", 60),
 }
 
 
-def hunt(defect: Defect, seed: int, limit: int) -> tuple[int, search.Counterexample | None]:
+def hunt(defect: Defect, seed: int, limit: int, first: int = 1) -> tuple[int, search.Counterexample | None]:
     """Search the subject of a defect that is put back. Return the number of the last scenario, and what it found.
 
     A violation counts only if it is of the expected invariant, and if the same scenario passes without the defect.
     """
-    for number in range(1, limit + 1):
+    for number in range(first, limit + 1):
         with simulated(defect.put_back):
             example = search.scenario(seed, number, Counter(), [defect.subject])
         if example is not None and example.violation.invariant == defect.violates:

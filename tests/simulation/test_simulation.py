@@ -1,4 +1,4 @@
-"""The search in `make test`: a state machine of Hypothesis, and the proof that the search finds known defects."""
+"""The short search: a state machine of Hypothesis, and the proof that the search finds known defects."""
 
 from __future__ import annotations
 
@@ -35,6 +35,8 @@ SCENARIOS = {
     "routes": 15,
 }
 """How many scenarios are played about each subject."""
+DEAR = ("2", "3", "23")
+"""The subjects whose scenarios take longest. `123` has their chapters too."""
 FOUND = {
     "the masters grow although one has the new quorum already, and needs another restart": (
         Setup("2", Parameters()),
@@ -194,7 +196,9 @@ def _failing() -> Iterator[None]:
         raise AssertionError(str(violation)) from violation
 
 
-@pytest.mark.parametrize("subject", SCENARIOS)
+@pytest.mark.parametrize(
+    "subject", [pytest.param(subject, marks=pytest.mark.slow if subject in DEAR else ()) for subject in SCENARIOS]
+)
 def test_no_scenario_violates_an_invariant(subject: str) -> None:
     counts: Counter[str] = Counter()
     options = settings(
@@ -231,7 +235,9 @@ def test_mesos_moves_to_another_znode_once_all_its_daemons_are_stopped() -> None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name, defect in DEFECTS.items() if not defect.rare])
+@pytest.mark.parametrize("name", DEFECTS)
 def test_search_finds_a_defect_that_is_put_back(name: str) -> None:
-    _, example = hunt(DEFECTS[name], seed=1, limit=300)
+    """One scenario is played. Only if a change has moved the scenarios does the search go on: then renew `found_by`."""
+    defect = DEFECTS[name]
+    _, example = hunt(defect, seed=1, first=defect.found_by, limit=defect.found_by + 299)
     assert example is not None
