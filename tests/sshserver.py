@@ -30,6 +30,8 @@ _MARK = re.compile(rb"^runbook-[0-9a-f]+ (?:begin|end) ", re.MULTILINE)
 _RSA_CERTIFICATE = "ssh-rsa-cert-v01@openssh.com"
 _DOCKER = '[ "$1" = ps ] && echo CONTAINER ID || { echo "Cannot connect to the Docker daemon." >&2; exit 1; }'
 """A Docker without containers. Those of this machine, such as the lab's nodes, do not belong to these hosts."""
+_CHOWN = 'case $1 in (0:0 | root:root) ;; (*) command -p chown "$@";; esac'
+"""Without root, the user of the tests stands for the root of these hosts, and keeps the files that are given to it."""
 
 
 @dataclass
@@ -185,6 +187,8 @@ class SshServer:
         (home / "bin").mkdir(exist_ok=True)
         if not (home / "bin" / "docker").exists():
             self.program("docker", _DOCKER)
+        if os.getuid() != 0:
+            self.program("chown", _CHOWN)
         self.start(self._accept)
 
     def __enter__(self) -> Self:

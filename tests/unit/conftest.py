@@ -6,6 +6,8 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
+from functools import cache
 from pathlib import Path
 
 import paramiko
@@ -13,8 +15,10 @@ import pytest
 from fleet import Fleet, keep_state_at_home, running
 from local_host import PRESENT, LocalHost, write_program
 from loopback_only import guarded
+from notebook_runs import kernel_environment, shared_server
 from sshserver import SshServer
 
+from runbook import cli
 from runbook.records import record
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
@@ -31,6 +35,22 @@ def no_system_logs() -> Iterator[None]:
     """Write to no system log: hosts of tests are addresses on which nothing, or something else, listens."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(anchors, "log", lambda site, names, anchor: {})
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def no_waiting_for_the_disk() -> Iterator[None]:
+    """Let fsync only check its descriptor. No test cuts the power, and each line of a journal would wait."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", os.fstat)
+        yield
+
+
+@pytest.fixture(autouse=True, scope="session")
+def plugins_are_searched_once() -> Iterator[None]:
+    """Keep each call of the command from reading the metadata of all installed packages."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cli, "entry_points", cache(cli.entry_points))
         yield
 
 
@@ -118,6 +138,14 @@ def program(host: LocalHost, tmp_path: Path) -> Callable[[str, str], None]:
     """Puts the double of a program on the host's PATH: `program(name, text)`."""
     host.environment["PATH"] = f"{tmp_path}/bin:{os.environ['PATH']}"
     return lambda name, text: write_program(tmp_path / "bin", name, text)
+
+
+@pytest.fixture
+def shared_site_server(locks: Path) -> Iterator[None]:
+    """Let the workers of a fleet that run in this process fork their sites from one server."""
+    with kernel_environment(locks) as patch:
+        patch.setattr("runbook.fleet.station.ForkServer", lambda program: nullcontext(shared_server(program)))
+        yield
 
 
 @pytest.fixture

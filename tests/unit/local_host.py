@@ -23,12 +23,25 @@ from runbook.steps import Lines
 
 ME = pwd.getpwuid(os.getuid()).pw_name
 MY_GROUP = grp.getgrgid(os.getgid()).gr_name
+MINE = {"owner": ME, "group": MY_GROUP}
+"""The arguments for a file or directory that a step can create without root."""
 
 SHELLS = {"dash": ["dash"], "bash": ["bash", "--posix"]}
 """/bin/sh of Debian, and of CentOS."""
 if "RUNBOOK_OLD_BASH" in os.environ:  # a bash 4.2, which is CentOS 7's /bin/sh and which no package contains
     SHELLS["old bash"] = [os.environ["RUNBOOK_OLD_BASH"], "--posix"]
 PRESENT = [name for name, words in SHELLS.items() if shutil.which(words[0])]
+
+
+def without_foreign_processes(script: str) -> str:
+    """Return a script that lists only the processes that this user may inspect.
+
+    Without root, a daemon in a container of this machine, such as a node of the lab, would count as the host's own.
+    """
+    if os.getuid() == 0:
+        return script
+    inspectable = r"$(for p in /proc/[0-9]*; do [ ! -e $p/root ] || echo $p/\1; done)"
+    return re.sub(r"/proc/\[0-9]\*/(cmdline|stat)\b", inspectable, script)
 
 
 def encoded(text: str) -> str:
@@ -63,7 +76,7 @@ class LocalHost:
         script = compose(pieces, marker, f"RUNBOOK_BACKUP={self.state}/backup/{self.record}")[:truncated]
         done = subprocess.run(
             [*SHELLS[self.shell], "-s"],
-            input=script.encode(),
+            input=without_foreign_processes(script).encode(),
             capture_output=True,
             env={**os.environ, **self.environment},
             check=False,

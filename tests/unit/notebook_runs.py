@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import chdir, contextmanager, nullcontext
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 from runbook.cli import main
 from runbook.records import record
+from runbook.rollout.kernels import fork_server
 
 FIXTURES = Path(__file__).parent / "notebooks"
 SITE = FIXTURES / "site.yml"
@@ -106,13 +108,29 @@ def rollout(directory: Path, *names: str, mode: str = "apply", options: tuple[st
     return Rollout(CliRunner().invoke(main, [*arguments, *options]))
 
 
+@cache
+def shared_server(program: str = fork_server.__name__) -> fork_server.ForkServer:
+    """Return the fork server of all tests in this process, because a new one takes seconds for its imports.
+
+    Call it inside `kernel_environment`.
+    """
+    with chdir("/"):  # so that `kernels_of` counts it for no test
+        server = fork_server.ForkServer(["practice"], program)
+    atexit.register(server.__exit__)
+    return server
+
+
 @contextmanager
 def kernel_environment(directory: Path) -> Iterator[pytest.MonkeyPatch]:
-    """The environment of kernels that can import `practice`, with lock files of their own."""
+    """The environment of kernels that can import `practice`, with lock files of their own.
+
+    Rollouts in this process fork their kernels from `shared_server`.
+    """
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONPATH", str(FIXTURES), prepend=os.pathsep)
         patch.setenv("RUNBOOK_LOCKS", str(directory))
         patch.setenv("PRACTICE_SECRET", "a-secret-for-a-cell")  # site.yml refers to it
+        patch.setattr(fork_server, "started", lambda *_, **__: nullcontext(shared_server()))
         yield patch
 
 

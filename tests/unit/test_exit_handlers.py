@@ -14,8 +14,6 @@ from runbook.concurrency import poll
 from runbook.records import record
 from runbook.rollout.kernels.kernelspecs import KERNEL, OwnPython
 
-pytestmark = pytest.mark.slow
-
 FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]
 PAGE = f"""
 import signal, threading, time
@@ -115,12 +113,14 @@ def outcome_after_shutdown(directory, code, command=KERNEL):
     return json.loads(path.read_text())["outcome"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["", END_BY_BUTTON, INTERRUPTED_END], ids=["open", "ending", "interrupted"])
 def test_a_running_action_is_completed(tmp_path, ending):
     assert outcome_after_shutdown(tmp_path, f"page.session.start(Slow())\n{ending}") == "ok"
     assert (tmp_path / "completed").exists()
 
 
+@pytest.mark.slow
 def test_another_kernel_can_print_while_it_closes_the_record(tmp_path):
     assert outcome_after_shutdown(tmp_path, PIPES_COLLECTED_AT_EXIT, FOREIGN) == "ok"
     assert (tmp_path / "printed").exists()

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
-import os
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+import nbformat
 import pytest
 from click.testing import CliRunner, Result
 from fleet import Fleet
 from local_host import write_program
+from needs import needs_root
 from own_directory import DOCS, blocks, write_site
 
 from runbook import own
@@ -22,11 +23,9 @@ from runbook.rollout.masking import register_secrets
 from runbook.secrets import redact
 from runbook.site import Site
 
-pytestmark = pytest.mark.slow
-
 SITE = Path("parameters/mine.yml")
 HOST = "name: mine\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"
-STATE_AT_HOME = '\nimport runbook.remote.ssh.state_directory\n\nrunbook.remote.step.STATE_DIR = "state"\n'
+STATE_AT_HOME = '\nfrom runbook.remote.ssh import state_directory\n\nstate_directory.STATE_DIR = "state"\n'
 """For the end of a module: the kernel's scripts then stay in the home of the loopback host."""
 
 
@@ -52,6 +51,7 @@ def begin(kind: str, name: str, home: Path) -> Path:
     return module
 
 
+@pytest.mark.slow
 def test_guides_work(fleet: Fleet) -> None:
     guide, home = DOCS / "how-to/add-a-chapter.md", fleet["node1"].home
     (home / "swappiness").write_text("60\n")
@@ -70,6 +70,7 @@ def test_guides_work(fleet: Fleet) -> None:
     assert "leave-note" in planned.output
 
 
+@pytest.mark.slow
 def test_new_chapter_applies_and_its_hint_approves_its_gate(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     file = fleet["node1"].home / "own/banner"
     begin("chapter", "banner", fleet["node1"].home)
@@ -86,7 +87,25 @@ def test_new_chapter_applies_and_its_hint_approves_its_gate(fleet: Fleet, monkey
     assert file.read_text() == "it's new\n"
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="the host is this machine, and only root gives files away")
+def test_a_notebook_changes_a_host_over_ssh_and_leaves_an_intact_record(fleet: Fleet) -> None:
+    host = fleet["node1"]
+    begin("chapter", "banner", host.home)
+    write_site(fleet, SITE, "own: {banner: {text: welcome}}")
+
+    applied = run(f"rollout {SITE} --mode apply --yes")
+
+    assert (host.home / "own/banner").read_text() == "welcome\n"
+    assert host.commands
+    record = Path(applied.stdout.splitlines()[-1])
+    summary = json.loads((record / "record.json").read_text())
+    assert (summary["outcome"], summary["changed"]) == ("changed", 1)
+    (notebook,) = record.glob("*_banner.ipynb")
+    cells = [cell for cell in nbformat.read(notebook, as_version=4).cells if cell.cell_type == "code"]
+    assert {cell.metadata.papermill["status"] for cell in cells} == {"completed"}
+    assert "intact" in run(f"record verify {record}").output
+
+
+@needs_root
 def test_new_operation_applies(fleet: Fleet) -> None:
     begin("operation", "leave_note", fleet["node1"].home)
     assert "the site has no host node9" in run(f"operate leave_note {SITE} -p hosts=node9", 2).output

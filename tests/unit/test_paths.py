@@ -13,6 +13,7 @@ import nbformat
 import pytest
 from click.testing import CliRunner
 from fleet_sites import working_directory
+from needs import needs_root
 
 from runbook import own
 from runbook.cli import main
@@ -20,7 +21,6 @@ from runbook.errors import ParameterError
 from runbook.paths import MANIFEST, SAFE_VARIABLE, from_notebook, may_import_from_here, upwards
 
 STRANGER = 4711
-as_root = pytest.mark.skipif(os.getuid() != 0, reason="only root gives files away")
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ def test_only_a_kernel_in_notebooks_or_a_record_reads_paths_from_the_top(top: Pa
         assert from_notebook("sites/a.yml") == expected / "sites/a.yml"
 
 
-@as_root
+@needs_root
 @pytest.mark.parametrize(
     ("command", "path"),
     [
@@ -103,7 +103,7 @@ def test_notebooks_of_another_user_are_refused(top: Path, command: str, path: st
     assert not list((top / "outputs").glob("*/journal.jsonl"))
 
 
-@as_root
+@needs_root
 @pytest.mark.parametrize("option", ["--resume", "--retry-failed", "--mode apply --plan"])
 def test_the_last_record_is_not_followed_if_another_user_made_it(top: Path, option: str) -> None:
     planted = top / "outputs/20991231T000000Z-a-000000"
@@ -113,14 +113,14 @@ def test_the_last_record_is_not_followed_if_another_user_made_it(top: Path, opti
     assert f"{planted.name}: belongs to the user" in refusal(f"rollout {option} last")
 
 
-@as_root
+@needs_root
 def test_a_marker_does_not_lead_to_another_users_directories(top: Path) -> None:
     os.chown("outputs", STRANGER, -1)
     os.chdir("staging")
     assert upwards("outputs") == Path("outputs")
 
 
-@as_root
+@needs_root
 @pytest.mark.parametrize("path", ["own", "own/clocks.py"])
 @pytest.mark.parametrize("variable", ["SUDO_UID", SAFE_VARIABLE])
 def test_modules_of_another_user_need_trust(
@@ -134,7 +134,7 @@ def test_modules_of_another_user_need_trust(
     assert importlib.import_module("runbook.own.clocks").NAME == "clocks"
 
 
-@as_root
+@needs_root
 def test_a_link_of_another_user_is_refused(top: Path) -> None:
     link = top / "notebooks/01_more.ipynb"
     link.symlink_to("00_ordered.ipynb")
@@ -156,7 +156,7 @@ def test_no_module_is_imported_from_a_directory_that_all_may_write(top: Path) ->
     assert not (top / "ran").exists()
 
 
-@as_root
+@needs_root
 @pytest.mark.parametrize("module", ["kazoo.py", "kazoo.pyc", "kazoo.abi3.so", "kazoo/__init__.py"])
 def test_no_module_is_imported_from_a_directory_with_one_of_another_user(
     top: Path, monkeypatch: pytest.MonkeyPatch, module: str

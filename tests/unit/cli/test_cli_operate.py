@@ -32,8 +32,6 @@ from runbook.site.arguments import OperationArguments, validated
 from runbook.views.headroom import Gauge, Headroom
 from runbook.views.tables import Table
 
-pytestmark = pytest.mark.slow
-
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
 SURVEY = '''
 import os

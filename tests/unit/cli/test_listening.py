@@ -18,8 +18,6 @@ from test_cli_output import commands
 
 from runbook.cli import main
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[3]
 STARTED = (
     "open",
@@ -131,6 +129,7 @@ def test_the_table_has_tls_beyond_loopback() -> None:
     assert {protocol for _, where, protocol in table() if not where.startswith("127.0.0.1:")} == {"TLS"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", STARTED)
 def test_a_command_listens_as_documented(observe: Observe, command: str) -> None:
     observed = observe(command)
@@ -144,6 +143,7 @@ def test_a_command_listens_as_documented(observe: Observe, command: str) -> None
         assert command in ALIKE, "the command printed no address"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "exposed"),
     [
@@ -159,6 +159,7 @@ def test_a_dask_worker_with_an_unprotected_port_gets_no_site(observe: Observe, o
     assert "stop it and use `runbook fleet worker`" in output
 
 
+@pytest.mark.slow
 def test_a_dask_worker_that_follows_the_hint_is_used(observe: Observe) -> None:
     observed = observe("dask worker tcp://127.0.0.1:8786 --host 127.0.0.1 --dashboard-address 127.0.0.1:0")
     assert {address.rpartition(":")[0] for address in observed["sockets"]} == {"tcp 127.0.0.1"}

@@ -16,8 +16,6 @@ from loopback import Loopback, answer
 from runbook.cli import main
 from runbook.pages import server
 
-pytestmark = pytest.mark.slow
-
 PING = answer(200, {}, **{"Docker-Distribution-Api-Version": "registry/2.0"})
 UPGRADE = {
     "Connection": "Upgrade",
@@ -267,6 +265,7 @@ def test_a_long_tmpdir_leaves_room_for_the_sockets_of_kernels(tmp_path: Path, mo
     assert len(f"{root}/voila_{'x' * 8}/kernel-{'x' * 36}-ipc-99") <= 107
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_it(tmp_path: Path) -> None:
     with Loopback(lambda request: [PING]) as registry, serving(tmp_path, registry.port) as console:
         assert console.end(signal.SIGINT) == 0

@@ -22,6 +22,7 @@ DIGEST = "sha256:" + "a" * 64
 
 @pytest.fixture(autouse=True)
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.export.compare._HANG_UP", 0.05)
     monkeypatch.chdir(tmp_path)
 
 

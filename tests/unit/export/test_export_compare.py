@@ -23,8 +23,9 @@ COMMAND = {"protocol": "COMMAND", "command": {"value": "true"}}
     [([COMMAND], [], 3), ([COMMAND], ["--path", "/"], 0), ([COMMAND, {"protocol": "TCP"}], [], 0), ([], [], 0)],
 )
 def test_an_open_port_does_not_replace_the_checks_of_an_app(
-    tmp_path: Path, checks: list[object], options: list[str], expected: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, checks: list[object], options: list[str], expected: int
 ) -> None:
+    monkeypatch.setattr("runbook.export.compare._HANG_UP", 0.05)
     apps = [{"id": "/web", "cmd": "x", "ports": [0], "healthChecks": checks}, {"id": "/db", "cmd": "x", "ports": [0]}]
     (tmp_path / "apps.json").write_text(json.dumps(apps))
     with Loopback(lambda _: [answer(200, "ok")]) as old, Loopback(lambda _: [answer(200, "ok")]) as new:

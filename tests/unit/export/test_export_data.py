@@ -14,6 +14,7 @@ import pytest
 import yaml
 from click.testing import CliRunner, Result
 from export_samples import docker
+from needs import needs_program
 
 from runbook.cli import main
 from runbook.export.data import FILL, check_script
@@ -34,12 +35,10 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-@pytest.fixture(params=["sh", "busybox sh"])
+@pytest.fixture(params=["sh", pytest.param("busybox sh", marks=needs_program("busybox").marks)])
 def shell(request: pytest.FixtureRequest) -> Shell:
     """Run a script for the volume `new`, which is like a new disk."""
     program = request.param.split()
-    if not shutil.which(program[0]):
-        pytest.skip(f"{program[0]} is not installed")
     Path("new/lost+found").mkdir(parents=True)
 
     def run(script: str, archive: bytes = b"") -> subprocess.CompletedProcess[bytes]:

@@ -14,6 +14,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 import pytest
+from needs import Need, needs_program, needs_root
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
@@ -145,9 +146,9 @@ def test_without_a_database_no_package_is_missing(fact: AnyFact, database: str, 
         host_with(json.loads(RECORDING.read_text()), database).value(fact)
 
 
-@pytest.mark.skipif(
-    os.getuid() or not shutil.which("dpkg") or not Path("/lib").is_symlink(), reason="needs Debian's root"
-)
+@needs_root
+@needs_program("dpkg")
+@Need("a merged /usr", Path("/lib").is_symlink())
 def test_the_scripts_get_these_answers_from_the_real_dpkg(tmp_path: Path) -> None:
     host = host_with(record(tmp_path), "sound")
     assert {fact: host[fact] for fact in EXPECTED} == EXPECTED

@@ -70,8 +70,6 @@ from runbook.remote.engine import fetching
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.daemon.steps import BlockUnitStart
 
-pytestmark = pytest.mark.slow
-
 FIND = ("find", "grep", "base64")
 PROGRAMS = {
     AllContainers(): ("docker",),
@@ -161,6 +159,7 @@ FAULTS = {
     "is silent": "exit 0",
     "babbles": "echo {",
 }
+MARKS = {"hangs": pytest.mark.slow}
 SECRET = "Tr0ub4dor"
 
 
@@ -172,7 +171,7 @@ def test_every_fact_has_a_case_and_a_script_that_only_fetches() -> None:
 
 
 CASES = [
-    pytest.param(fact, program, fault, id=f"{type(fact).__name__}: {program} {fault}")
+    pytest.param(fact, program, fault, id=f"{type(fact).__name__}: {program} {fault}", marks=MARKS.get(fault, ()))
     for fact, programs in PROGRAMS.items()
     for program in programs
     for fault in FAULTS
@@ -203,6 +202,7 @@ def test_a_fault_makes_only_its_own_fact_unknown(
         host.value(fact)
 
 
+@pytest.mark.slow
 def test_a_script_that_outlives_its_signals_hides_no_other_fact(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     unlimited = fetching.script_of
     monkeypatch.setattr(fetching, "script_of", lambda batch: "sleep 60" if batch.kind is Unit else unlimited(batch))

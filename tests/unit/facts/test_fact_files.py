@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -38,7 +39,10 @@ def here(host: LocalHost) -> HostFacts:
 @pytest.fixture
 def unprivileged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> HostFacts:
     """A reading that obeys the modes of files, also if the tests run as root."""
-    monkeypatch.setitem(SHELLS, "unprivileged", ["unshare", "--user", "sh"])
+    shell = ["sh"]
+    if os.getuid() == 0:
+        shell = ["setpriv", "--inh-caps=-all", "--bounding-set=-all", "sh"]
+    monkeypatch.setitem(SHELLS, "unprivileged", shell)
     return LocalHost("unprivileged", tmp_path).facts()
 
 
@@ -140,7 +144,11 @@ def test_a_zombie_and_a_process_that_has_ended_are_missing(host: LocalHost) -> N
 
 
 def test_an_environment_that_may_not_be_read_is_not_empty(unprivileged: HostFacts) -> None:
-    process = unprivileged.need(Process(os.getpid()))
+    private = "import ctypes; ctypes.CDLL(None).prctl(4, 0); print(flush=True); input()"  # PR_SET_DUMPABLE, prctl(2)
+    with subprocess.Popen([sys.executable, "-c", private], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as child:
+        child.stdout.readline()
+        process = unprivileged.need(Process(child.pid))
+        child.communicate(b"\n")
     assert not process.in_container
     with pytest.raises(FactUnknown, match="environ is not readable"):
         assert process.environment

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -10,6 +9,7 @@ from pathlib import Path
 import pytest
 from given_facts import printing
 from local_host import ME, PRESENT, LocalHost
+from needs import needs_root
 
 from runbook.facts import Found, HostFacts, Missing, Unknown
 from runbook.facts.fact import AnyFact, Fetched
@@ -55,7 +55,7 @@ def test_output_that_proves_nothing_is_unknown(fact: AnyFact, printed: Fetched) 
     assert isinstance(printing({type(fact): printed})[fact], Unknown)
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+@needs_root
 def test_su_stands_in_for_runuser(tmp_path: Path) -> None:
     for program in ("sh", "su"):
         (tmp_path / program).symlink_to(shutil.which(program))

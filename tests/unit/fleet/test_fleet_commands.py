@@ -8,15 +8,17 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import chdir
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 from fleet_commands import PATIENCE, Command, Machine, machine, tls_options
 from fleet_sites import applied, working_directory
-from notebook_runs import FIXTURES
 
 from rehearsal.waiting import until
+from runbook.cli import main
 from runbook.fleet import FleetRun
 from runbook.records import record
 from runbook.records.process import start_time
@@ -25,11 +27,30 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 
 @pytest.fixture
-def home(tmp_path):
-    with machine(tmp_path / "home", PYTHONPATH=str(FIXTURES)) as started:
+def home(tmp_path, shared_site_server):
+    with machine(tmp_path / "home") as started:
         yield started
     for order in tmp_path.glob("*/sites/*.order"):  # the process of a site outlives its worker
         order.unlink()
+
+
+@dataclass
+class Printed:
+    """The output of a command that ran in this process."""
+
+    stdout: str
+
+    @property
+    def directory(self) -> str:
+        return self.stdout.splitlines()[-1]
+
+
+def invoke(where: Machine, *words: object, status: int = 0) -> Printed:
+    """Run `runbook fleet WORDS` in this process, which spares the seconds of its imports."""
+    with chdir(where.directory):
+        result = CliRunner().invoke(main, ["fleet", *map(str, words)], catch_exceptions=False)
+    assert result.exit_code == status, result.output
+    return Printed(result.stdout)
 
 
 def order(where: Machine, site: str, text: str) -> None:
@@ -50,7 +71,7 @@ def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
     (sites / "a.task1").touch()
     order(home, "b", "differ")
     order(home, "c", "differ")
-    plan = home.run("plan", "sites")
+    plan = invoke(home, "plan", "sites")
     assert "2 sites: 0.2 Obey: /etc/conf (b, c)" in plan.stdout
     assert "  a: kill-task in 0.3, OUTAGE: end a.task*" in plan.stdout
     assert applied(home.directory) == {}
@@ -58,14 +79,14 @@ def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
     order(home, "b", "fail")
     order(home, "c", "")
     (sites / "c.task1").touch()  # no plan has shown this one
-    failed = home.run("apply", "--plan", "last", "--waves", "1", status=1)
+    failed = invoke(home, "apply", "--plan", "last", "--waves", "1", status=1)
     assert home.summary(failed)["plan"] == home.summary(plan)["run"]
     assert home.outcomes(failed) == {"a": "changed", "b": "failed", "c": "not started"}
     assert "stopped: 1 site with errors, and --max-errors is 0" in failed.stdout
     assert not (sites / "a.task1").exists()
 
     order(home, "b", "")
-    resumed = home.run("apply", "--resume", failed.directory, status=1)
+    resumed = invoke(home, "apply", "--resume", failed.directory, status=1)
     assert home.outcomes(resumed) == {"a": "changed", "b": "changed", "c": "failed"}
     assert "kill-task" in home.summary(resumed)["sites"]["c"]["reason"]
     assert (sites / "c.task1").exists()
@@ -105,7 +126,7 @@ def test_a_killed_command_leaves_its_site_unknown_and_never_applies_it_twice(hom
     order(home, "a", "")
     assert home.outcomes(resumed.ended(4)) == {"a": "changed", "b": "not started"}
     assert f"--resume {resumed.directory} --approve-wave 2" in resumed.stdout
-    home.run("apply", "--resume", "last", "--approve-wave", "2")
+    invoke(home, "apply", "--resume", "last", "--approve-wave", "2")
     assert applied(home.directory) == {"a": 1, "b": 1}
     assert len(record.all_of(home.directory / "outputs/sites/a")) == 1
 
@@ -113,11 +134,11 @@ def test_a_killed_command_leaves_its_site_unknown_and_never_applies_it_twice(hom
 def test_a_plan_is_applied_without_a_site_that_is_down_and_another_is_caught_up(home):
     working_directory(home.directory, a="", b="", c="")
     order(home, "a", "fail")
-    home.run("plan", "sites", status=1)
+    invoke(home, "plan", "sites", status=1)
     order(home, "a", "")
-    partial = home.run("apply", "--plan", "last", "--skip", "a", "--skip", "b", status=4)
+    partial = invoke(home, "apply", "--plan", "last", "--skip", "a", "--skip", "b", status=4)
     assert applied(home.directory) == {"c": 1}
-    resumed = home.run("apply", "--resume", partial.directory, status=4)
+    resumed = invoke(home, "apply", "--resume", partial.directory, status=4)
     assert home.outcomes(resumed) == {"a": "left out", "b": "changed", "c": "changed"}
     assert applied(home.directory) == {"b": 1, "c": 1}
     assert FleetRun(home.directory / resumed.directory).faults() == []
@@ -165,7 +186,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     far = remote(home, a=north, b="worker: south\n", c=north, d=secret)
     with (far.there.directory / "sites/c.yml").open("a") as file:
         file.write("require_reason: true\n")
-    command = home.run("verify", "sites", *far.options, "--worker-timeout", "1", status=1)
+    command = invoke(home, "verify", "sites", *far.options, "--worker-timeout", "1", status=1)
     sites = home.summary(command)["sites"]
     assert sites["a"]["outcome"] == "ok"
     assert sites["b"]["reason"] == "nothing was done: no worker with the resource south joined within 1 s"
@@ -177,7 +198,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     assert sites["a"]["record"] in (home.directory / "outputs/sites/a/index.html").read_text()
     assert FleetRun(home.directory / command.directory).faults() == []
 
-    status = json.loads(home.run("status", "sites/a.yml", *far.options[:2], *far.tls, "--json", status=1).stdout)
+    status = json.loads(invoke(home, "status", "sites/a.yml", *far.options[:2], *far.tls, "--json", status=1).stdout)
     assert status["sites"]["a"]["reason"] == "it has no service to ask"
 
 
@@ -205,7 +226,7 @@ def test_a_site_is_applied_once_although_its_worker_and_then_the_scheduler_are_k
 
     home.scheduler(far.address, *far.tls)
     worker.printed("has joined", times=2)
-    resumed = home.run("apply", "--resume", command.directory)
+    resumed = invoke(home, "apply", "--resume", command.directory)
     assert home.outcomes(resumed) == {"a": "changed", "b": "changed"}
     assert applied(far.there.directory) == {"a": 1, "b": 1}
     (first,), (second,) = (record.all_of(home.directory / "outputs/sites" / site) for site in "ab")

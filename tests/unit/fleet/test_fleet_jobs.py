@@ -10,7 +10,6 @@ from pathlib import Path
 import msgspec
 import pytest
 from fleet_sites import applied, working_directory
-from notebook_runs import FIXTURES
 
 from runbook.errors import RunbookError
 from runbook.fleet import sites, station
@@ -27,10 +26,9 @@ def name(number):
 
 
 @pytest.fixture
-def send(tmp_path, monkeypatch):
+def send(tmp_path, monkeypatch, shared_site_server):
     """Carry out the job with a number for the site `a`, as if no answer to an earlier one had arrived."""
     monkeypatch.chdir(working_directory(tmp_path, a=""))
-    monkeypatch.setenv("PYTHONPATH", str(FIXTURES), prepend=os.pathsep)
     order = FleetOrder(command="apply", options={"mode": "apply"})
     (site,) = sites.load([Path("sites/a.yml")], order, lambda site: None).sites
     with closing(station.Station(tmp_path, tmp_path / "outputs")) as place:

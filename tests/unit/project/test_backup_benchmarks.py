@@ -5,24 +5,23 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from needs import Need
 from zookeeper_daemon import IS_INSTALLED
 
 from benchmarks import backup_znodes, backups, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 
-pytestmark = pytest.mark.slow
-
-NEEDS_ZOOKEEPER = pytest.mark.skipif(not IS_INSTALLED, reason="ZooKeeper is not installed")
+needs_zookeeper = Need("ZooKeeper", IS_INSTALLED)
 
 
-@NEEDS_ZOOKEEPER
+@needs_zookeeper
 def test_each_row_of_the_runbook_copies_the_znodes(capsys: pytest.CaptureFixture[str]) -> None:
     backup_znodes.main(["--znodes", "300", "--rounds", "1", "--no-zk-shell", "--no-save"], standalone_mode=False)
     assert "Znodes: 300" in capsys.readouterr().out
 
 
-@NEEDS_ZOOKEEPER
+@needs_zookeeper
 def test_a_copy_that_differs_is_not_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backup_znodes, "copy_by_runbook", lambda *_: (Timing(1, 1, 1, 1), {}))
     with pytest.raises(BenchmarkError, match="differs"):

@@ -7,12 +7,12 @@ import grp
 import ipaddress
 import json
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from needs import Need, needs_program
 
 from benchmarks import fleet as fleets
 from benchmarks import measure, report, rollout, scripts, tracing
@@ -22,9 +22,7 @@ from benchmarks.tools import Ansible, Core, all_tools
 from runbook.site import Site
 from runbook.steps import services
 
-pytestmark = pytest.mark.slow
-
-NEEDS_SSHD = pytest.mark.skipif(fleets.SSHD is None, reason="needs sshd (Debian: openssh-server)")
+needs_sshd = Need("sshd", fleets.SSHD is not None)
 
 
 @pytest.fixture
@@ -156,7 +154,7 @@ def test_ansible_gets_one_fork_per_host_up_to_50(fleet: Fleet) -> None:
     assert ansible.environment(fleet.sized(500))["ANSIBLE_FORKS"] == "50"
 
 
-@NEEDS_SSHD
+@needs_sshd
 def test_the_core_converges_real_ssh_hosts() -> None:
     with fleets.start(2) as hosts:
         first, again = measure.converge(Core("runbook", Path(sys.executable)), hosts)
@@ -165,7 +163,7 @@ def test_the_core_converges_real_ssh_hosts() -> None:
     assert not hosts.directory.exists()
 
 
-@NEEDS_SSHD
+@needs_sshd
 def test_a_run_that_fails_or_leaves_work_undone_is_an_error() -> None:
     class Failing(Core):
         def command(self, fleet: Fleet) -> list[str]:
@@ -232,21 +230,24 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
 # every benchmark, at a tiny size. See also tests/lab/test_benchmarks_nodes.py and test_registry_benchmark.py.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "title"),
     [
         pytest.param(
             "converge --hosts 1 --tools core --growth 1 --no-first --rounds 1 --no-save",
             "Cost per host",
-            marks=NEEDS_SSHD,
+            marks=needs_sshd.marks,
         ),
-        pytest.param("wan --hosts 1 --rtt 2 --tool core --rounds 1 --no-save", "round trip 2 ms", marks=NEEDS_SSHD),
-        pytest.param("many_sites --sites 1 --no-save", "Sites of 3 hosts", marks=NEEDS_SSHD),
+        pytest.param(
+            "wan --hosts 1 --rtt 2 --tool core --rounds 1 --no-save", "round trip 2 ms", marks=needs_sshd.marks
+        ),
+        pytest.param("many_sites --sites 1 --no-save", "Sites of 3 hosts", marks=needs_sshd.marks),
         ("mesos_tables 2 10 --no-save", "2 slaves, 10 tasks"),
         pytest.param(
             "records 2 --rounds 1 --no-save",
             "Verify, 2 records",
-            marks=pytest.mark.skipif(not shutil.which("jq"), reason="needs jq"),
+            marks=needs_program("jq").marks,
         ),
         ("site_load 5 2 --no-save", "2 apps"),
         ("board 3 40 --no-save", "3 slaves, 40 tasks"),

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
+from needs import Need
 
 from benchmarks import fleet
 
@@ -36,7 +36,7 @@ def test_status_imports_no_frames_and_no_rules() -> None:
     assert imported(program) & {"pandas", "numpy", "fabric", "IPython", "jinja2"} == set()
 
 
-@pytest.mark.skipif(fleet.SSHD is None, reason="needs sshd (Debian: openssh-server)")
+@Need("sshd", fleet.SSHD is not None)
 def test_steps_without_changes_import_only_ssh_besides() -> None:
     with fleet.start(1) as hosts:
         hosts.fill()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,6 +11,7 @@ from pathlib import Path
 import pytest
 from centos7_lint import RULES, TABLE, ScriptError, commands, violations
 from local_host import SHELLS
+from needs import needs_program
 from scripts_sent import (
     HOSTS_RUN,
     SECRETS,
@@ -124,11 +124,8 @@ def test_the_exceptions_are_strings_of_sh() -> None:
 # every script is accepted
 
 
-@pytest.mark.parametrize("shell", PARSERS)
+@pytest.mark.parametrize("shell", [*SHELLS, pytest.param("busybox", marks=needs_program("busybox").marks)])
 def test_every_shell_parses_the_scripts(scripts: Mapping[str, str], shell: str) -> None:
-    if not shutil.which(PARSERS[shell][0]):
-        pytest.skip(f"{PARSERS[shell][0]} is not installed")
-
     def errors(text: str) -> str:
         checked = subprocess.run([*PARSERS[shell], "-n"], input=text.encode(), capture_output=True, check=False)
         return checked.stderr.decode() or ("" if checked.returncode == 0 else f"status {checked.returncode}")
@@ -156,7 +153,7 @@ def _shape(text: str) -> str:
     return re.sub(r"'[^'\n]*'|/[\w./@:-]+|\b[0-9a-f]{12,}\b|^[A-Za-z0-9+/=]{4,76}$", "x", text, flags=re.MULTILINE)
 
 
-@pytest.mark.skipif(not shutil.which("shellcheck"), reason="shellcheck is not installed")
+@needs_program("shellcheck")
 def test_shellcheck_finds_no_errors(scripts: Mapping[str, str], tmp_path: Path) -> None:
     files = {}
     for name, text in {_shape(text): (name, text) for name, text in scripts.items()}.values():

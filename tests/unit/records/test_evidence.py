@@ -19,6 +19,7 @@ from google.protobuf import json_format
 from in_toto_attestation.predicates.provenance.v1 import provenance_pb2
 from in_toto_attestation.v1 import statement_pb2
 from in_toto_attestation.v1.statement import Statement
+from needs import needs_program
 from sample_records import full, invoke, small
 from signers import allow, make_key
 from timestamp_authority import serving
@@ -123,6 +124,7 @@ def test_another_program_reads_the_statements(originals: Path) -> None:
 # signatures
 
 
+@needs_program("openssl")
 def test_signers_decide_whose_signature_counts(outputs: Path, originals: Path, tmp_path: Path) -> None:
     home, directory = originals.parent, record.all_of(outputs)[-1]
     fingerprint = keys.load(str(home / "key")).public.fingerprint
@@ -192,6 +194,7 @@ def audit(directory: Path, home: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["sh", "-c", script], cwd=directory, env=environment, capture_output=True, text=True)
 
 
+@needs_program("jq", "openssl")
 def test_record_is_audited_without_the_runbook(outputs: Path, originals: Path) -> None:
     directory = record.all_of(outputs)[1]
     done = audit(directory, originals.parent)
@@ -277,6 +280,7 @@ def modified_records(chance: random.Random, one: Path, other: Path) -> Iterator[
     aside.rename(one)
 
 
+@needs_program("openssl")
 def test_every_modification_is_reported(outputs: Path) -> None:
     directories = record.all_of(outputs)
     known = [anchors.Anchor.of(directory) for directory in directories]

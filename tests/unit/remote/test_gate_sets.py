@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -10,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from fleet import Fleet
+from local_host import MINE
 
 from runbook import events
 from runbook.errors import GateRefused
@@ -23,7 +23,6 @@ from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.steps import Command, File, api
 
 HOSTS = 1
-pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="the hosts are this machine")
 
 UPGRADE = Change("install").with_gate("upgrade", "1 -> 2").with_gate("restart-docker", "ends a container")
 MOVE = Change("move", gate="kill-task").escalated("move-app-data")
@@ -124,7 +123,7 @@ def test_a_plan_is_bound_to_the_command_and_the_files_that_it_activates(fleet: F
         activates = frozenset({str(path)})
 
     def steps(content: str = "a\nb\n", command: str = "touch made") -> list:
-        return [File(str(path), content), Reload("reload", "[ -e made ]", command, gate="reload")]
+        return [File(str(path), content, **MINE), Reload("reload", "[ -e made ]", command, gate="reload")]
 
     approval = reviewed(lambda: on_hosts(fleet, steps(), Approval(), Mode.PLAN))
     for edited in (steps(content="a\n"), steps(command="touch made more")):

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from fleet import Fleet, deadline_at, keep_state_at_home, running, within
-from local_host import one_line
+from local_host import MINE, one_line
 from sshserver import Faults, SshServer
 
 from runbook import events, secrets
@@ -38,8 +38,6 @@ OK, CHANGED, WOULD = Status.OK, Status.CHANGED, Status.WOULD_CHANGE
 FAILED, SKIPPED, UNREACHABLE = Status.FAILED, Status.SKIPPED, Status.UNREACHABLE
 HOSTS = 3
 ALL = ("node1", "node2", "node3")
-
-pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="the hosts are this machine, and only root gives files away")
 
 
 def once(name: str, script: str = ":", seconds: float = 0.0, **options: Any) -> Command:
@@ -73,7 +71,7 @@ def failure(call: Callable[[], object]) -> tuple[ApplyFailed, dict[str, list[Sta
 
 
 def file_on(fleet: Fleet, content: str = "a\n", name: str = "file") -> Callable[[HostParameters], list[Step]]:
-    return lambda host: [File(str(fleet.home(host) / name), content)]
+    return lambda host: [File(str(fleet.home(host) / name), content, **MINE)]
 
 
 def of_kind(emitted: list[events.Event], kind: str) -> list[events.Event]:
@@ -199,7 +197,7 @@ class Unreadable(File):
 @pytest.mark.parametrize("kind", [Undone, Unreadable])
 def test_a_change_in_the_script_of_an_unconfirmed_one_is_reported(fleet: Fleet, kind: type[File]) -> None:
     home = fleet["node1"].home
-    steps = [kind(f"{home}/a", "x"), File(f"{home}/b", "x"), once("last"), once("next")]
+    steps = [kind(f"{home}/a", "x", **MINE), File(f"{home}/b", "x", **MINE), once("last"), once("next")]
     with fleet.hosts() as hosts:
         error, result = failure(lambda: hosts.only("node1").apply(steps))
     assert (home / "b").read_text() == "x"
@@ -210,7 +208,7 @@ def test_a_change_in_the_script_of_an_unconfirmed_one_is_reported(fleet: Fleet, 
 
 def test_a_change_after_a_failing_one_in_its_script_is_skipped(fleet: Fleet) -> None:
     home = fleet["node1"].home
-    steps = [Undone(f"{home}/a", "x"), Refused(f"{home}/b", "x"), File(f"{home}/c", "x")]
+    steps = [Undone(f"{home}/a", "x", **MINE), Refused(f"{home}/b", "x", **MINE), File(f"{home}/c", "x", **MINE)]
     with fleet.hosts() as hosts:
         _, result = failure(lambda: hosts.only("node1").apply(steps))
     assert not (home / "c").exists()
@@ -251,12 +249,12 @@ def test_a_state_that_is_unusable_or_unknown_fails_only_its_step(fleet: Fleet, m
     home = fleet["node1"].home
     (home / "link").symlink_to("elsewhere")
     for step, message in {
-        File(f"{home}/link", "x"): f"node1: file {home}/link: {home}/link is a symbolic link to elsewhere",
+        File(f"{home}/link", "x", **MINE): f"node1: file {home}/link: {home}/link is a symbolic link to elsewhere",
         WithoutState("b", "true", "true"): "node1: b: could not determine the current state: cannot open it",
     }.items():
         (home / "a").unlink(missing_ok=True)
         with fleet.hosts(mode) as hosts:
-            steps = [File(f"{home}/a", "x"), step, once("c")]
+            steps = [File(f"{home}/a", "x", **MINE), step, once("c")]
             error, result = failure(lambda hosts=hosts, steps=steps: hosts.only("node1").apply(steps))  # type: ignore[misc]
         assert result == {"node1": [CHANGED if mode is Mode.APPLY else WOULD, FAILED, SKIPPED]}
         assert message in error.message
@@ -304,7 +302,7 @@ def test_a_hanging_host_is_left_and_the_others_finish(fleet: Fleet) -> None:
 
 def test_the_changes_before_a_hanging_one_are_reported(fleet: Fleet) -> None:
     home = fleet["node1"].home
-    steps = [File(f"{home}/a", "x"), File(f"{home}/b", "x"), once("stuck", "sleep 60"), once("next")]
+    steps = [File(f"{home}/a", "x", **MINE), File(f"{home}/b", "x", **MINE), once("stuck", "sleep 60"), once("next")]
     with fleet.hosts() as hosts, deadline_at("begin change-2"):
         _, result = failure(lambda: hosts.only("node1").apply(steps))
     assert result == {"node1": [CHANGED, CHANGED, UNREACHABLE, UNREACHABLE]}
@@ -312,7 +310,7 @@ def test_the_changes_before_a_hanging_one_are_reported(fleet: Fleet) -> None:
 
 @pytest.mark.parametrize(("kind", "expected"), [(File, CHANGED), (Undone, FAILED)])
 def test_a_hanging_change_is_told_from_one_that_was_not_sent(fleet: Fleet, kind, expected) -> None:
-    steps = [kind(f"{fleet['node1'].home}/a", "x"), once("stuck", "sleep 60"), once("next")]
+    steps = [kind(f"{fleet['node1'].home}/a", "x", **MINE), once("stuck", "sleep 60"), once("next")]
     with fleet.hosts() as hosts, deadline_at("begin change-1"):
         error, result = failure(lambda: hosts.only("node1").apply(steps))
     assert result == {"node1": [expected, UNREACHABLE, UNREACHABLE]}
@@ -494,9 +492,9 @@ def packages(fleet: Fleet) -> Fleet:
 def with_package(fleet: Fleet) -> list[Step]:
     home = fleet["node1"].home
     return [
-        File(f"{home}/before", "a\n"),
+        File(f"{home}/before", "a\n", **MINE),
         Package("rehearsal"),
-        File(f"{home}/etc/conf", "ours\n"),
+        File(f"{home}/etc/conf", "ours\n", **MINE),
         one_line(f"{home}/etc/conf.d", "a=1"),
     ]
 
@@ -548,7 +546,7 @@ def test_a_plan_names_the_step_on_which_a_state_depends(packages: Fleet) -> None
 
 @pytest.mark.parametrize(("mode", "uncertain"), [(Mode.PLAN, True), (Mode.VERIFY, False)])
 def test_the_package_of_an_earlier_call_may_bring_a_file(packages: Fleet, mode: Mode, uncertain: bool) -> None:
-    file = [File(f"{packages['node1'].home}/file", "a\n")]
+    file = [File(f"{packages['node1'].home}/file", "a\n", **MINE)]
     with packages.hosts(mode) as hosts:
         (before,) = hosts.only("node1").apply(file)
         hosts.only("node1").apply([Package("rehearsal")])
@@ -573,7 +571,7 @@ def test_verify_judges_the_current_state(packages: Fleet) -> None:
     home = packages["node1"].home
     (home / "file").write_text("a\n")
     with packages.hosts(Mode.VERIFY) as hosts:
-        result = hosts.only("node1").apply([Package("rehearsal"), File(f"{home}/file", "a\n")])
+        result = hosts.only("node1").apply([Package("rehearsal"), File(f"{home}/file", "a\n", **MINE)])
     assert statuses(result) == {"node1": [WOULD, OK]}
 
 
@@ -585,13 +583,15 @@ def test_a_pending_file_restarts_its_service_in_a_plan_only(fleet: Fleet, mode: 
     conf.write_text("old")
     os.utime(conf, (0, 0))
     with fleet.hosts(mode) as hosts:
-        result = hosts.only("node1").apply([File(str(conf), "new"), Service("x", restart_if_newer=(str(conf),))])
+        result = hosts.only("node1").apply(
+            [File(str(conf), "new", **MINE), Service("x", restart_if_newer=(str(conf),))]
+        )
     assert statuses(result) == {"node1": [WOULD, service]}
 
 
 def test_a_line_depends_on_the_file_before_it(fleet: Fleet) -> None:
     home = fleet["node1"].home
-    steps = [File(f"{home}/conf", "a=1\n"), one_line(f"{home}/conf", "b=1", match="b=")]
+    steps = [File(f"{home}/conf", "a=1\n", **MINE), one_line(f"{home}/conf", "b=1", match="b=")]
     with fleet.hosts(Mode.PLAN) as hosts:
         summary = hosts.only("node1").apply(steps).results[1].summary
     assert summary == f"unknown until 'file {home}/conf' is applied (currently: create)"
@@ -600,7 +600,11 @@ def test_a_line_depends_on_the_file_before_it(fleet: Fleet) -> None:
 def test_a_probe_after_a_change_reads_no_shared_answer(fleet: Fleet, server: SshServer) -> None:
     for name in "ab":
         (server.home / name).write_text("old")
-    steps = [File(f"{server.home}/a", "new"), once("damage", "echo more >> b"), File(f"{server.home}/b", "old")]
+    steps = [
+        File(f"{server.home}/a", "new", **MINE),
+        once("damage", "echo more >> b"),
+        File(f"{server.home}/b", "old", **MINE),
+    ]
     with fleet.hosts() as hosts:
         assert statuses(hosts.only("node1").apply(steps)) == {"node1": [CHANGED] * 3}
     assert (server.home / "b").read_text() == "old"
@@ -652,7 +656,7 @@ def test_a_missing_artifact_fails_a_plan_too(fleet: Fleet, artifact: Rpm, mode: 
 def test_a_failed_upload_fails_only_its_step(fleet: Fleet, server: SshServer, artifact: Rpm) -> None:
     server.faults.refuse_upload = True
     with fleet.hosts() as hosts:
-        steps = [File(f"{server.home}/a", "x"), artifact, once("c")]
+        steps = [File(f"{server.home}/a", "x", **MINE), artifact, once("c")]
         error, result = failure(lambda: hosts.only("node1").apply(steps))
     assert result == {"node1": [CHANGED, FAILED, SKIPPED]}
     assert "node1: rpm marathon: node1: marathon.rpm cannot be stored" in error.message
@@ -751,7 +755,7 @@ def test_a_refused_gate_skips_its_hosts_only(fleet: Fleet) -> None:
 def test_nothing_of_a_refused_wave_is_done(fleet: Fleet) -> None:
     home = fleet["node1"].home
     with fleet.hosts() as hosts, pytest.raises(GateRefused):
-        hosts.only("node1").apply([File(f"{home}/conf", "x"), once("b", gate="hurt")])
+        hosts.only("node1").apply([File(f"{home}/conf", "x", **MINE), once("b", gate="hurt")])
     assert not (home / "conf").exists()
 
 
@@ -898,8 +902,8 @@ def test_an_order_that_omits_hosts_is_refused(fleet: Fleet, ensemble: Ensemble) 
 def test_secrets_are_masked_in_results_errors_and_events(fleet: Fleet, emitted: list[events.Event]) -> None:
     secrets.register("hunter22-in-the-test")
     steps = [
-        File(f"{fleet['node1'].home}/shown", "password=hunter22-in-the-test\n"),
-        File(f"{fleet['node1'].home}/secret", "hunter22-in-the-test\n", mode="0600", secret=True),
+        File(f"{fleet['node1'].home}/shown", "password=hunter22-in-the-test\n", **MINE),
+        File(f"{fleet['node1'].home}/secret", "hunter22-in-the-test\n", mode="0600", secret=True, **MINE),
         Command("leaky", "echo hunter22-in-the-test; false", "echo aHVudGVyMjItaW4tdGhlLXRlc3Q= >&2; exit 1"),
     ]
     with fleet.hosts() as hosts:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,8 +14,6 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.ssh.shell import facts
 from runbook.steps import Command
 from runbook.steps.units import ReportOnlyStep
-
-pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="the hosts are this machine, and only root gives files away")
 
 
 @dataclass(frozen=True)

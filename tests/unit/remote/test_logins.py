@@ -262,7 +262,7 @@ NO_SHELL = {
         "your password has expired",
         "`passwd root`",
     ),
-    "ForceCommand": ("uptime -p", "exit status 0; its output: up", "ForceCommand"),
+    "ForceCommand": ("echo up 3 days", "exit status 0; its output: up", "ForceCommand"),
     "a menu": ("echo Welcome; echo '1) status'; exit 0", "Welcome", "ForceCommand"),
     "the status of a refused sudo": ("echo no; exit 97", "exit status 97; its output: no", "ForceCommand"),
 }

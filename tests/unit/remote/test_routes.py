@@ -36,8 +36,6 @@ from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site
 
-pytestmark = pytest.mark.slow
-
 PATIENT = 30.0
 TIMEOUTS = Timeouts(PATIENT, PATIENT, PATIENT)
 NODE1, NODE2 = "127.0.0.1", "127.0.0.2"

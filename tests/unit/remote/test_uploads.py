@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import os
 from pathlib import Path
 
 import pytest
@@ -18,8 +17,6 @@ from runbook.remote.ssh.uploads import placing
 
 CONTENT = bytes(range(256)) * 3000
 SHA256 = hashlib.sha256(CONTENT).hexdigest()
-
-pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="the host is this machine, and only root gives files away")
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -27,8 +26,6 @@ from tests.unit.steps.test_api_step import Service, Value
 
 HOSTS = 3
 WELL = CheckOutcome(True, "well")
-
-pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="the hosts are this machine")
 
 
 @dataclass(frozen=True)

@@ -27,8 +27,6 @@ from runbook.records import journal
 from runbook.remote.gates.request import GateAnswer
 from runbook.rollout.approvals.terminal import Terminal
 
-pytestmark = pytest.mark.slow
-
 CELLS = ('chapter.end("tag-*", "delete-tag")', 'chapter.end("task-*", "kill-task")')
 
 
@@ -195,6 +193,7 @@ def test_a_parameter_file_that_is_edited_during_a_rollout_ends_it(cluster: Clust
     assert "changed while the rollout was running" in applied.result.stdout
 
 
+@pytest.mark.slow
 def test_the_cell_timeout_limits_silence_not_work(cluster: Cluster) -> None:
     cluster.write("chapter.work(7)", "import time\n\ntime.sleep(600)")
     applied = cluster.run("--mode", "apply", "--cell-timeout", "5")
@@ -242,6 +241,7 @@ def started(cluster: Cluster, screen: Screen, *options: str) -> Iterator[subproc
             process.kill()
 
 
+@pytest.mark.slow
 def test_a_gate_asks_on_the_terminal_and_again_if_the_consequences_change(cluster: Cluster, screen: Screen) -> None:
     with started(cluster, screen) as process:
         assert "tag-1" in screen.read_until("Type yes or no")
@@ -259,12 +259,14 @@ def test_a_gate_asks_on_the_terminal_and_again_if_the_consequences_change(cluste
     assert json.loads((directory / "record.json").read_text())["outcome"] == "failed"
 
 
+@pytest.mark.slow
 def test_no_input_refuses_on_a_terminal(cluster: Cluster, screen: Screen) -> None:
     with started(cluster, screen, "--no-input") as process:
         assert "Type yes" not in screen.read_until(str(cluster.directory / "outputs"))
     assert (process.returncode, cluster.things) == (1, ["tag-1", "task-1"])
 
 
+@pytest.mark.slow
 def test_a_signal_at_a_gate_closes_the_record(cluster: Cluster, screen: Screen) -> None:
     with started(cluster, screen) as process:
         screen.read_until("Type yes or no")

@@ -15,8 +15,6 @@ from runbook.records import record
 from runbook.rollout.resuming import attempts as resuming
 from tests.unit.rollout.test_approving import Cluster
 
-pytestmark = pytest.mark.slow
-
 CHOOSE = """\
 from pathlib import Path
 from runbook.remote.engine.choices import record_choice

@@ -47,8 +47,14 @@ print(json.dumps([same, own]))
 """
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def server() -> Iterator[ForkServer]:
+    with ForkServer() as server:
+        yield server
+
+
+@pytest.fixture
+def own_server() -> Iterator[ForkServer]:
     with ForkServer() as server:
         yield server
 
@@ -130,16 +136,16 @@ def test_open_files_of_cells_and_their_modules_are_written_at_the_exit(
     assert (tmp_path / "of-cell").read_text() == "two"
 
 
-def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(server: ForkServer) -> None:
+def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(own_server: ForkServer) -> None:
     kill = "import os, signal, time\nos.kill(os.getppid(), signal.SIGKILL)\ntime.sleep(600)"
     nb = new_notebook(cells=[new_code_cell(kill)])
     nb.metadata.papermill = {}
     with pytest.raises(RuntimeError, match="Kernel died"):
         RunbookEngine.execute_notebook(
-            nb, "python3", progress_bar=False, kernel=NotebookKernel("python3", os.environ, None, server)
+            nb, "python3", progress_bar=False, kernel=NotebookKernel("python3", os.environ, None, own_server)
         )
     assert "kernel ended with exit status 1" in nb.metadata.papermill.stopped
-    (output,) = execute("import os; print(os.getppid())", server).cells[0].outputs
+    (output,) = execute("import os; print(os.getppid())", own_server).cells[0].outputs
     assert output.text == f"{os.getpid()}\n"
 
 

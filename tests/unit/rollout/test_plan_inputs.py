@@ -29,8 +29,6 @@ from runbook.rollout.supervision import Terms
 from runbook.site import Site
 from tests.unit.rollout.test_approving import Cluster
 
-pytestmark = pytest.mark.slow
-
 HOSTS = """\
 hosts: [{name: node1, address: 127.0.0.1, roles: [zookeeper, mesos_master, mesos_slave, marathon, docker]}]
 zookeeper: {allow_even: true}

@@ -25,8 +25,6 @@ from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 
-pytestmark = pytest.mark.slow
-
 # Rollouts in kernels, each read by several tests.
 
 

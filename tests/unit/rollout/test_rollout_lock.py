@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 from kazoo.exceptions import ConnectionLoss, LockTimeout
+from needs import needs_root
 
 from runbook.errors import LockHeld
 from runbook.records import lock_notes
@@ -171,7 +172,7 @@ def test_unresolvable_name_is_locked_as_a_name(tmp_path: Path, monkeypatch: pyte
         assert is_locked(site)
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can give files away")
+@needs_root
 def test_lock_file_of_another_user_can_be_taken(site: Site, locks: Path) -> None:
     """In a sticky directory that all users can write, Linux refuses O_CREAT on files of others, even to root
     (fs.protected_regular, which systemd sets), and filelock 4 refuses to lock them."""

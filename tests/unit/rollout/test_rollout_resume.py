@@ -26,8 +26,6 @@ from runbook.rollout.locks.lock_files import holder_of
 from runbook.rollout.request import RolloutRequest
 from runbook.site import Site
 
-pytestmark = pytest.mark.slow
-
 PARAMETERS = new_code_cell('site_file = "site.yml"\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
 CELLS = {
     "01_first": ("Ordered", "chapter.change()", "chapter.obey()", "chapter.finish()"),
@@ -63,6 +61,7 @@ def events(directory: Path) -> list[tuple[str, str]]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("killed", ["rollout", "kernel", "rollout and kernel"])
 def test_killed_rollout_is_resumed(tmp_path: Path, killed: str) -> None:
     Path("order").write_text(killed)

@@ -28,10 +28,9 @@ from runbook.records import files, journal, record
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
 from runbook.rollout import progress, side_by_side
+from runbook.rollout.kernels import fork_server
 from runbook.rollout.notebooks import notebooks_in
 from runbook.site import Site
-
-pytestmark = pytest.mark.slow
 
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
 OPEN = """\
@@ -63,14 +62,15 @@ side_by_side.SHIPPED, side_by_side.AT_ONCE = pathlib.Path("shipped"), 2
 signal.signal(signal.SIGINT, signal.default_int_handler)  # the background jobs of a shell ignore it
 main()
 """
+OWN_SERVER = fork_server.started
 VERIFY = ("rollout", str(SITE), "--mode", "verify", "--notebooks", "notebooks", "--outputs", "outputs", "-v")
 
 
 @pytest.fixture(autouse=True)
-def kernels(tmp_path: Path) -> Iterator[None]:
+def kernels(tmp_path: Path) -> Iterator[pytest.MonkeyPatch]:
     with kernel_environment(tmp_path) as patch:
         patch.chdir(tmp_path)
-        yield
+        yield patch
 
 
 def write(*cells: str, own: int = 0) -> None:
@@ -130,6 +130,7 @@ def test_sequential_runs_one_chapter_at_a_time_also_when_resumed(monkeypatch: py
     assert starts_and_ends() == ["+1", "-1", "+2", "-2"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=lambda number: number.name)
 def test_signal_ends_all_chapters_and_resume_runs_what_is_left(tmp_path: Path, number: signal.Signals) -> None:
     def holding() -> set[str]:
@@ -171,7 +172,10 @@ def test_signal_ends_all_chapters_and_resume_runs_what_is_left(tmp_path: Path, n
     assert done.content["checks"] == 4  # no completed section ran twice
 
 
-def test_full_disk_in_one_chapter_ends_the_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.slow
+def test_full_disk_in_one_chapter_ends_the_others(
+    tmp_path: Path, kernels: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch
+) -> None:
     create = files.create
 
     def full(path: Path, content: bytes) -> None:
@@ -180,6 +184,7 @@ def test_full_disk_in_one_chapter_ends_the_others(tmp_path: Path, monkeypatch: p
         create(path, content)
 
     monkeypatch.setattr(files, "create", full)
+    kernels.setattr(fork_server, "started", OWN_SERVER)  # which must end too
     write("chapter.hold()", "", "")
     Path("hold").touch()
     done = invoke(*VERIFY)

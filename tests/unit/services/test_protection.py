@@ -23,6 +23,7 @@ from local_host import LocalHost
 from loopback import Loopback, Request, answer
 from model_daemons import install_marathon, install_mesos, start, write_flags, write_unit
 from model_host import ModelHost
+from needs import needs_program
 
 from runbook.errors import ParameterError, ServiceError, StepFailed
 from runbook.findings import Severity
@@ -152,6 +153,7 @@ def test_credentials_follow_a_redirect_only_to_a_master_of_the_site(of_the_site:
     assert [authorized(request) for request in leader.requests] == [of_the_site, of_the_site]
 
 
+@needs_program("curl")
 def test_curl_on_a_host_gets_the_credentials_on_its_standard_input() -> None:
     with guarded("welcome") as server:
         script = Protection.of_marathon(site(marathon={"credentials": LOGIN})).curl(f"-sS --noproxy '*' {server.url}")

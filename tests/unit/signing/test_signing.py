@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import timestamp_authority
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
+from needs import needs_program
 from securesystemslib.dsse import Envelope as OtherEnvelope
 from securesystemslib.signer import SSlibKey
 from signers import allow, make_key
@@ -261,6 +262,7 @@ def test_record_closes_if_the_agent_fails(tmp_path: Path, monkeypatch: pytest.Mo
     assert "the record is not signed: ssh-agent cannot be used" in note
 
 
+@needs_program("openssl")
 def test_record_closes_if_the_answer_of_the_authority_is_cut(
     tmp_path: Path, key: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,6 +280,7 @@ def test_record_closes_if_the_answer_of_the_authority_is_cut(
     assert "the signature has no timestamp" in note
 
 
+@needs_program("openssl")
 @pytest.mark.parametrize(("data", "message"), [(b"other", "another digest and nonce"), (b"data", "another nonce")])
 def test_timestamp_for_another_request_is_refused(tmp_path: Path, data: bytes, message: str) -> None:
     with timestamp_authority.serving(tmp_path, replay=True) as url:

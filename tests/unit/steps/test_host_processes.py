@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from local_host import PRESENT, SHELLS, LocalHost
 from model_host import ModelHost
+from needs import needs_root
 
 from runbook.facts.listeners import listeners
 from runbook.remote.probes import HOST_PROCESSES
@@ -41,6 +42,7 @@ def test_a_process_of_the_host_is_found_and_the_search_is_not(daemon: tuple[int,
 CHROOTED = "import os, sys; pid = os.readlink('/proc/self'); os.chroot(sys.argv[1]); print(pid, flush=True); input()"
 
 
+@needs_root  # not every system lets users make namespaces
 @pytest.mark.parametrize(
     ("options", "root", "is_daemon"),
     [((), "/", True), (("--pid", "--fork"), "/", False), ((), "/usr", False)],

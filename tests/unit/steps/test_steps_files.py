@@ -15,8 +15,9 @@ import pytest
 from fleet import Fleet
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from local_host import ME, MY_GROUP, LocalHost, one_line
+from local_host import MINE, LocalHost, one_line
 from model_host import ModelHost
+from needs import needs_root
 
 from runbook.errors import ApplyFailed, StepFailed
 from runbook.remote.engine.step import Step
@@ -24,8 +25,6 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
 
-ROOT = os.getuid() == 0
-MINE = {"owner": ME, "group": MY_GROUP}
 Program = Callable[[str, str], None]
 
 
@@ -109,7 +108,7 @@ def test_only_mode_and_owner_are_set_if_the_content_is_right(host: LocalHost, tr
     assert (path.stat().st_mode & 0o7777, path.stat().st_ino) == (0o755, inode)
 
 
-@pytest.mark.skipif(not ROOT, reason="only root gives files away")
+@needs_root
 def test_owners_are_names_or_numbers(host: LocalHost, tree: Path) -> None:
     path = tree / "file"
     host.apply(File(str(path), "a", owner="nobody", group="nogroup"))
@@ -285,7 +284,7 @@ def steps_of(path: Path) -> list[Step]:
     return [File(str(path), "new\n", **MINE), one_line(str(path), "new")]
 
 
-@pytest.mark.parametrize("kind", [0, 1])
+@pytest.mark.parametrize("kind", [0, pytest.param(1, marks=needs_root.marks)])  # `Lines` gives a new file to root
 def test_a_file_has_its_label_before_it_is_renamed(
     host: LocalHost, tree: Path, program: Program, labels: Callable[[Path], str], kind: int
 ) -> None:
@@ -374,7 +373,7 @@ def mounted(directory: Path, *options: str) -> Iterator[None]:
         subprocess.run(["umount", str(directory)], check=True)
 
 
-@pytest.mark.skipif(not ROOT, reason="only root mounts")
+@needs_root
 @pytest.mark.parametrize("kind", ["another filesystem", "the same one, bound"])
 @pytest.mark.parametrize("below", ["", "etc/mesos master"])
 def test_the_rename_is_atomic_on_another_mount(
@@ -427,7 +426,7 @@ def test_a_line_is_appended_once(host: LocalHost, tree: Path) -> None:
     assert path.read_text() == "127.0.0.1 localhost\n10.0.0.1 node1\n"
 
 
-@pytest.mark.skipif(not ROOT, reason="only root gives files away")
+@needs_root
 def test_lines_keep_an_owner_without_a_name(host: LocalHost, tree: Path) -> None:
     path = tree / "file"
     path.write_text("a=1\n")

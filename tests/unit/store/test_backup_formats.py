@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 import pyrage
 import pytest
+from needs import needs_program
 from stored_backups import DEAD, command, made
 
 from runbook.errors import BackupError
@@ -153,7 +154,7 @@ def test_a_backup_of_format_2_is_read() -> None:
     assert proofs_of(backup)["znodes"].result is ProofResult.NOT_TRIED
 
 
-@pytest.mark.skipif(not (shutil.which("age") and shutil.which("jq")), reason="age or jq is not installed")
+@needs_program("age", "jq")
 @pytest.mark.parametrize("is_encrypted", [True, False])
 def test_the_commands_of_the_page_read_a_backup(store: Store, tmp_path: Path, is_encrypted: bool) -> None:
     key = pyrage.x25519.Identity.generate()

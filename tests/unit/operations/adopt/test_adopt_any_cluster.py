@@ -45,8 +45,6 @@ from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRec
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import Site
 
-pytestmark = pytest.mark.slow
-
 MEMBER = "zookeeper, mesos_master, mesos_slave, marathon, docker"
 SITE = Site.parse(
     f"""

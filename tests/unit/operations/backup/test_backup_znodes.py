@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import shutil
 import socket
 import struct
 import threading
@@ -24,6 +23,7 @@ from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
 from model_host import ModelHost, on_models
+from needs import Need, needs_program
 from test_backup import FORMAT_1
 from test_backup_apps import saved
 
@@ -52,10 +52,7 @@ from runbook.store import Backup, Recipients, Store
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
 LISTED, LATER = f"web.{uuid.UUID(int=3)}", f"web.{uuid.UUID(int=4)}"
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(not zookeeper_daemon.IS_INSTALLED, reason="ZooKeeper is not installed"),
-]
+pytestmark = Need("ZooKeeper", zookeeper_daemon.IS_INSTALLED).marks
 
 
 @pytest.fixture(scope="module")
@@ -442,7 +439,7 @@ def test_a_znode_above_the_limit_is_found_by_reading(zookeeper: KazooClient, len
     assert bool(ZnodeTree(zookeeper, "/marathon").refused_size([large])) is is_refused
 
 
-@pytest.mark.skipif(not shutil.which("ss"), reason="iproute2 is not installed")
+@needs_program("ss")
 def test_a_proof_has_three_results_and_the_limit_of_the_member(
     fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

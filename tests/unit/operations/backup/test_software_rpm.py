@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from local_host import ME, MY_GROUP, LocalHost
+from needs import needs_program
 
 from runbook.errors import StepFailed
 from runbook.hashing import file_sha256
@@ -20,7 +21,7 @@ from runbook.operations.backup.software.rebuilding import Rebuild
 from runbook.site.software import SavedPackage, Software, SoftwareContents
 from runbook.steps import Package
 
-pytestmark = pytest.mark.skipif(shutil.which("rpmbuild") is None, reason="needs rpm and rpmbuild")
+pytestmark = needs_program("rpm", "rpmbuild").marks
 
 SPEC = """\
 Name: {name}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 import io
 import json
-import shutil
 import subprocess
 import tarfile
 from pathlib import Path
@@ -13,6 +12,7 @@ from pathlib import Path
 import pyrage
 import pytest
 from click.testing import CliRunner
+from needs import needs_program
 from packaging.requirements import Requirement
 from saved_software import SAMPLE, back_up, image, software_files, tar
 
@@ -69,14 +69,14 @@ def test_tar_alone_unpacks_software_wheels_and_notebooks_but_no_data() -> None:
     assert "software/packages/apr.rpm: missing" in bundle("verify out", 1)
 
 
-@pytest.mark.skipif(shutil.which("createrepo_c") is None, reason="needs createrepo_c")
+@needs_program("createrepo_c")
 def test_the_packages_are_a_yum_repository() -> None:
     bundle("make backups --to b.tar --no-wheels")
     primary = gzip.decompress(members("b.tar")["software/packages/repodata/primary.xml.gz"]).decode()
     assert '<location href="mesos.rpm"/>' in primary
 
 
-@pytest.mark.skipif(shutil.which("createrepo_c") is None, reason="needs createrepo_c")
+@needs_program("createrepo_c")
 def test_a_package_that_the_repository_would_lack_is_named(tmp_path: Path) -> None:
     members = [
         Member.of_file(f"{sources.PACKAGES}/good.rpm", SAMPLE),

@@ -5,15 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import nbformat
-import pytest
 from click.testing import CliRunner
 from fake_marathon import marathon_site, parameters
 from nbformat.v4 import new_code_cell
 from notebook_runs import Rollout, kernel_environment, notebook
 
 from runbook.cli import main
-
-pytestmark = pytest.mark.slow
 
 OPEN = "from runbook.chapters import MarathonChapter\n\nchapter = MarathonChapter.open(site_file, mode, yes)"
 

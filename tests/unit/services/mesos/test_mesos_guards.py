@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from fleet import Fleet
+from local_host import MINE
 from logged_ids import logged_ids
 from mesos_payloads import payload, text
 from mesos_site import site
@@ -237,7 +238,7 @@ def test_the_step_of_a_master_checks_its_files_and_the_quorum(monkeypatch: pytes
 
 
 def test_settings_are_compared_on_the_host(fleet: Fleet, tmp_path: Path) -> None:
-    files = [File(str(tmp_path / name), "2\n") for name in ("quorum", "ip")]
+    files = [File(str(tmp_path / name), "2\n", **MINE) for name in ("quorum", "ip")]
     with fleet.hosts() as hosts:
         hosts.apply(files[:1])
         assert in_place(hosts, "node1", files[:1], "").holds

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from fake_registry import FakeRegistry, image
-from local_host import PRESENT, LocalHost
+from local_host import LocalHost, write_program
 from model_host import ModelHost, on_models
 from registry_site import ADDRESS, TLS, ZERO, site
 
@@ -266,8 +266,7 @@ esac
 
 @pytest.mark.parametrize("had", [True, False])
 @pytest.mark.parametrize("fails", ["", "push", "pull"])
-@pytest.mark.parametrize("shell", PRESENT)
-def test_a_host_keeps_exactly_the_tags_that_it_had(tmp_path: Path, shell: str, fails: str, had: bool) -> None:
+def test_a_host_keeps_exactly_the_tags_that_it_had(tmp_path: Path, host: LocalHost, fails: str, had: bool) -> None:
     tag, name = "lab/userland:1", f"{ADDRESS}/lab/userland:1"
     images, program = tmp_path / "images", tmp_path / "bin/docker"
     for directory in (images, program.parent):
@@ -278,8 +277,10 @@ def test_a_host_keeps_exactly_the_tags_that_it_had(tmp_path: Path, shell: str, f
         (images / existing.replace("/", "_")).write_text("id\n")
     before = {file.name: file.read_text() for file in images.iterdir()}
     path = f"{program.parent}:{os.environ['PATH']}"
-    host = LocalHost(shell, tmp_path, environment={"PATH": path, "IMAGES": str(images), "FAILS": fails})
-    frame = host.run(Piece("0", question(checks.round_trip_script(site(), tag, name))))["0"]
+    host.environment = {"PATH": path, "IMAGES": str(images), "FAILS": fails}
+    write_program(program.parent, "sleep", "exit 1")  # the watch for progress would hold the output open for a second
+    script = checks.round_trip_script(site(), tag, name).replace("/run/", f"{tmp_path}/")
+    frame = host.run(Piece("0", question(script)))["0"]
     commands = checks._commands(Output(frame.out, frame.err, frame.status))
     assert [command.name for command in commands if command.status] == [fails] * bool(fails)
     assert {file.name: file.read_text() for file in images.iterdir()} == before

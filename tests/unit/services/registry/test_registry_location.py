@@ -75,6 +75,7 @@ def test_an_argument_or_a_variable_names_the_configuration(
     program(
         "docker", f'case $1 in (inspect) echo {inspected};; (*) for last; do :; done; echo " eligible $last";; esac'
     )
+    program("sleep", "exit 1")  # the watch for progress would hold the output open for a second
     assert host.probe(RunGarbageCollector("registry")).split() == ["eligible", path], (
         "the collector reads the same file"
     )

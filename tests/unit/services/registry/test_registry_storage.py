@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from local_host import write_program
 from registry_site import site
 
 from runbook.findings import Finding
@@ -53,6 +54,7 @@ def dry_run(data_dir: Path, **answers: str) -> Garbage:
     (data_dir / "bin").mkdir()
     (data_dir / "bin/docker").write_text(DOCKER)
     (data_dir / "bin/docker").chmod(0o755)
+    write_program(data_dir / "bin", "sleep", "exit 1")  # the watch for progress would hold the output open for a second
     environment = {"PATH": f"{data_dir}/bin:{os.environ['PATH']}", "CONFIG": "/etc/docker/registry/config.yml"}
     script = dry_run_script(site(), True, str(data_dir))
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, env=environment | answers)

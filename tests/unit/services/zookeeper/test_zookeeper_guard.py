@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 from fleet import Fleet
-from local_host import LocalHost, write_program
+from local_host import ME, LocalHost, write_program
 from model_host import on_models
+from needs import needs_root
 from zookeeper_payloads import HADOOP, PID_FILE, ZOO_CFG, running_member, site, site_in
 
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
@@ -194,8 +195,9 @@ class Cluster:
             for name, server in fleet.servers.items()
         ]
         places = {"home": "", "conf_dir": "/conf", "data_dir": "/data", "pid_dir": "/data"}
+        paths = {name: f"{root}{path}" for name, path in places.items()}
         plain = fleet.site(hosts=hosts)
-        zookeeper = plain.zookeeper.model_copy(update={name: f"{root}{path}" for name, path in places.items()})
+        zookeeper = plain.zookeeper.model_copy(update={"user": ME, **paths})
         self.site = plain.model_copy(update={"zookeeper": zookeeper})
         Path(zoo_cfg_path(self.site)).write_text(f"dataDir={root}/data\n")
 
@@ -230,6 +232,7 @@ def test_a_member_is_not_started_without_its_id_and_the_list(cluster: Cluster) -
     assert not cluster.calls.exists()
 
 
+@needs_root  # myid belongs to root
 def test_files_that_the_same_call_writes_count(cluster: Cluster) -> None:
     first = cluster.site.hosts[0]
     with pytest.raises(ApplyFailed, match="service zookeeper"):

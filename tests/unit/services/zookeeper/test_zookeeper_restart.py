@@ -102,6 +102,7 @@ echo $! > zookeeper_server.pid"""
 @pytest.mark.parametrize("shell", PRESENT)
 def test_the_heap_of_a_login_survives_a_restart(tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", f"{tmp_path}/state")
+    monkeypatch.setattr("runbook.steps.services.STEADY", 0.6)
     systemctl = r"printf '%s\n' PATH=/bin LoadState=not-found ActiveState=inactive"
     for name, text in {"zkServer.sh": ZKSERVER, "java": "read -r _ < forever", "systemctl": systemctl}.items():
         write_program(tmp_path / "bin", name, text)
