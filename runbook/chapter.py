@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, ParamSpec, Self, TypeVar, cast
 
 from IPython.core.getipython import get_ipython
-from IPython.display import display
+from IPython.display import clear_output, display
 
 from runbook import events, exit_handlers, outcomes, output
 from runbook._released import OpensParameterFile, released_members
@@ -50,6 +50,7 @@ from runbook.records.summary import Summary
 from runbook.remote import changing
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.engine.choices import Choices
+from runbook.remote.first_pass import require_fresh_facts, with_first_pass
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh import routes
@@ -57,6 +58,7 @@ from runbook.rollout import outline
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.rollout.resuming.scope import Scope
+from runbook.rollout.shared_facts import SharedFacts
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.secrets import redact
 from runbook.site import HostParameters, Role, Site
@@ -128,6 +130,7 @@ def section(
                 except (ApplyFailed, CheckFailed) as error:
                     if chapter.mode is Mode.VERIFY and isinstance(error.result, ApplyResult):
                         return cast(Result, error.result)
+                    require_fresh_facts()
                     if not (findings := chapter._diagnose(key, error)):
                         raise
                     display(findings)
@@ -138,8 +141,11 @@ def section(
             if chapter._skip(key, name, identity):
                 return cast(Result, None)
             with chapter.section(key, name, identity) as history, LiveView(chapter.mode) as view:
-                chapter._keep_facts()
-                result = call() if chapter.number.isdecimal() else _with_result(chapter.site, name, call)
+                chapter._read_ahead()
+                if chapter.number.isdecimal():
+                    result = chapter._using_kept_facts(call)
+                else:
+                    result = _with_result(chapter.site, name, call)
                 if chapter.mode is Mode.VERIFY and history.worst is Outcome.FAILED:
                     chapter._report_causes()
                 return view.returns(result)
@@ -209,6 +215,7 @@ class Chapter(metaclass=OpensParameterFile):
         self._completed = list(self._scope.completed)  # each entry skips one call
         self._supervisor = Supervisor.of_environment()
         self._terms = Terms()
+        self._shared_facts: SharedFacts | None = None
         self._values: dict[str, Any] = {}
         self._is_included = False
         self._has_sought_causes = False
@@ -304,7 +311,8 @@ class Chapter(metaclass=OpensParameterFile):
             if self._supervisor is not None:
                 self._terms = self._supervisor.terms(self.number)
                 self._terms.refuse_edits(self.site)
-            self._examine()
+            self._keep_facts()
+            self._using_kept_facts(self._examine)
         except Exception as error:
             if isinstance(error, RunbookError):
                 self._record_end(Outcome.FAILED, reason=str(error))
@@ -388,6 +396,8 @@ class Chapter(metaclass=OpensParameterFile):
                 **_time_of_readings(),
             )
             self._running = None
+            if section.outcome.is_failure and self.mode is not Mode.APPLY:  # an apply has emptied it already
+                cache.close()
 
         try:
             yield section
@@ -458,14 +468,11 @@ class Chapter(metaclass=OpensParameterFile):
     def find_causes(self, *areas: Area) -> Findings:
         """Return the roots of any trouble in these areas, or else in the chapter's, and the risks seen on the way.
 
-        Reads the cluster afresh, changes nothing, and raises nothing.
+        Changes nothing, and raises nothing. After a failure, and to confirm a trouble, it reads the cluster afresh.
         """
-        from runbook.causes import ClusterReading
-        from runbook.causes.diagnosis import find_causes
+        from runbook.causes.diagnosis import confirmed_causes
 
-        cache.close()
-        with ClusterReading(self.site, self.hosts(), patience=None) as cluster:
-            return find_causes(cluster, areas or self.areas).findings(self.title)
+        return confirmed_causes(self.site, self.hosts(), areas or self.areas).findings(self.title)
 
     def store(self, name: str, find: Callable[[], Any]) -> None:
         """Store a JSON value for a later section. The value is kept even if the rollout is resumed in between.
@@ -512,17 +519,33 @@ class Chapter(metaclass=OpensParameterFile):
 
         if self.areas and not self._has_sought_causes:
             self._has_sought_causes = True
+            cache.close()
             if findings := self.find_causes():
                 display(findings)
                 results.record("Causes", findings)
 
+    @property
+    def _expects_reads(self) -> bool:
+        return type(self).expected_reads is not Chapter.expected_reads
+
     def _keep_facts(self) -> None:
-        """In the first section, open the cache if all sections run without a pause and change nothing."""
-        expects = type(self).expected_reads is not Chapter.expected_reads
-        if len(self._sections) > 1 or self.may_act or not is_batch() or not (self.number.isdecimal() or expects):
-            return
-        cache.open()
-        if expects and not (self._scope.first or self._scope.last):  # a range needs only some of them
+        """Open the cache on the rollout's facts; without these, if all sections only read, and run without a pause."""
+        if self._supervisor is not None and self._terms.shares_facts:
+            self._shared_facts = SharedFacts(self._supervisor)
+            cache.open(self._shared_facts, for_apply=self.may_act)
+        elif is_batch() and not self.may_act and (self.number.isdecimal() or self._expects_reads):
+            cache.open()
+
+    def _using_kept_facts(self, call: Callable[[], Result]) -> Result:
+        """Return what `call` returns. An apply that shares facts tries it on those first (`first_pass.py`)."""
+        if self._shared_facts is None or not self.may_act:
+            return call()
+        return with_first_pass(call, self._shared_facts, before_second=clear_output)
+
+    def _read_ahead(self) -> None:
+        """In the first section, fetch the `expected_reads` for the cache."""
+        has_range = self._scope.first or self._scope.last  # a range needs only some of them
+        if len(self._sections) == 1 and cache.is_open and self._expects_reads and not has_range:
             from runbook._released.steps import read_ahead
 
             read_ahead(self.hosts().selected(), self.expected_reads)
@@ -534,7 +557,7 @@ class Chapter(metaclass=OpensParameterFile):
         if Chapter.current is not self:
             return
         Chapter.current = Scope.of_open_chapter = None
-        cache.close()
+        cache.leave()
         try:
             self._release()
         finally:
@@ -593,7 +616,6 @@ class Chapter(metaclass=OpensParameterFile):
             self._channel.send(event)
             return
         if event["event"] == changing.EVENT:
-            cache.close()
             self._recording.check_lock()
         if section is not None:
             with self._adding:  # hosts emit from several threads

@@ -13,6 +13,9 @@ R = TypeVar("R")
 WORKERS = 32
 """Default number of concurrent calls. More gains nothing for 300 hosts with 20 ms of latency."""
 
+BEFORE_EACH_WAIT: list[Callable[[], None]] = []
+"""What `poll` calls before it waits. The cache of facts enters itself, because a wait outdates them."""
+
 
 def run_concurrently(
     function: Callable[[T], R], items: Iterable[T], *, workers: int | None = None, name: str = ""
@@ -53,6 +56,8 @@ def poll(
         return state.outcome.result()
 
     def before_sleep(state: tenacity.RetryCallState) -> None:
+        for notify in BEFORE_EACH_WAIT:
+            notify()
         if waiting is not None:
             waiting(last_answer(state))
 

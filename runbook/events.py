@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import Any, ClassVar, Self
 
 from runbook.secrets import redact_data
 from runbook.wording import size
@@ -44,10 +44,57 @@ def subscribe(observer: Observer) -> Callable[[], None]:
 
 def emit(**event: Any) -> None:
     """Send an event to all observers, with known secrets masked. The argument `event` names its kind."""
+    held = HeldEvents.current
+    if held is None or not held.takes(event):
+        _deliver(event)
+
+
+def _deliver(event: Event) -> None:
     if observers := _observers:
         masked: Event = redact_data(event)
         for observer in observers:
             observer(dict(masked))
+
+
+class HeldEvents:
+    """Holds back the events of all threads until `release`, or the end of `with`. The kinds in `passing` pass."""
+
+    current: ClassVar[HeldEvents | None] = None
+
+    def __init__(self, passing: Collection[str]) -> None:
+        self._passing = passing
+        self._events: list[Event] = []
+        self._is_released = False
+        self._turn = threading.RLock()
+
+    def __enter__(self) -> Self:
+        HeldEvents.current = self
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        HeldEvents.current = None
+        self.release()
+
+    def takes(self, event: Event) -> bool:
+        """Hold an event back and return True, or return False if it is to be sent now."""
+        with self._turn:
+            if self._is_released or event["event"] in self._passing:
+                return False
+            self._events.append(event)
+            return True
+
+    def release(self) -> None:
+        """Send the events in their order, and hold no further one. Raises what an observer raises."""
+        with self._turn:
+            self._is_released = True
+            events, self._events = self._events, []
+            for event in events:
+                _deliver(event)
+
+    def drop(self) -> None:
+        """Discard the events that are held."""
+        with self._turn:
+            self._events.clear()
 
 
 def emit_progress(step: str, *, host: str = "", done: int = 0, total: int = 0, **details: Any) -> None:

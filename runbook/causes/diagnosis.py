@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from runbook.causes.areas import ROLE, Area, only_runs_tasks
 from runbook.causes.catalogue import all_rules
@@ -16,10 +16,14 @@ from runbook.causes.reading import ClusterReading
 from runbook.causes.roots import PlacedFinding, with_consequences
 from runbook.causes.rule import CannotTell, Rule
 from runbook.errors import RunbookError
+from runbook.facts.cache import cache
 from runbook.findings import Finding, Findings, Severity
 from runbook.site import Role, Site
 from runbook.views.headroom import Gauge
 from runbook.wording import first
+
+if TYPE_CHECKING:
+    from runbook.remote.hosts import Hosts
 
 NOT_EXAMINED = KnownCause(
     "runbook.not-examined",
@@ -101,6 +105,18 @@ def find_causes(
         named = {name for item in run.placed for name in (item.finding.subject, *item.finding.involves)}
         run.examine([name for name in workers if name in named][:WORKERS_EXAMINED])
     return run.diagnosis()
+
+
+def confirmed_causes(
+    site: Site, hosts: Hosts, areas: Collection[Area], names: Collection[str] | None = None
+) -> Diagnosis:
+    """Like `find_causes`, on the connections of a chapter. A trouble that kept facts show is searched afresh."""
+
+    def search() -> Diagnosis:
+        with ClusterReading(site, hosts, patience=None) as cluster:
+            return find_causes(cluster, areas, names)
+
+    return cache.confirmed(search, lambda diagnosis: not diagnosis.roots)
 
 
 class _Run:

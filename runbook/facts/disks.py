@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Self
 
-from runbook.facts.fact import Fetched, Missing, SingleFact
+from runbook.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact
 
 
 @dataclass(frozen=True)
@@ -22,20 +24,32 @@ class DiskSpace:
 
 
 @dataclass(frozen=True)
-class Disk(SingleFact[DiskSpace]):
+class Disk(Fact[DiskSpace]):
     """The file system of a path; if that does not exist yet, of its nearest parent that does."""
 
     path: str
 
     program = "df"
+    hangs_by_subject = True  # at the mount of a dead NFS server
     script = """\
-case $1 in (/*) path=$1;; (*) path=$PWD/$1;; esac
-while [ -n "$path" ] && [ ! -e "$path" ]; do path=${path%/*}; done
-exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "${path:-/}\""""
+for path; do
+  case $path in (/*) ;; (*) path=$PWD/$path;; esac
+  while [ -n "$path" ] && [ ! -e "$path" ]; do path=${path%/*}; done
+  shift; set -- "$@" "${path:-/}"
+done
+exec df -B 1 --output=fstype,size,used,avail,itotal,iavail,target -- "$@\""""
 
-    def read(self, fetched: Fetched) -> DiskSpace:
-        kind, *numbers, mount = fetched.out.splitlines()[1].split(maxsplit=6)
-        return DiskSpace(mount, kind, *(0 if number == "-" else int(number) for number in numbers))
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[DiskSpace]]:
+        if fetched.status:
+            return {}
+        _, *rows = fetched.out.splitlines()  # a row for each argument, also if they share a file system
+        return {fact: Found(_space(row)) for fact, row in zip(asked, rows, strict=True)}
+
+
+def _space(row: str) -> DiskSpace:
+    kind, *numbers, mount = row.split(maxsplit=6)
+    return DiskSpace(mount, kind, *(0 if number == "-" else int(number) for number in numbers))
 
 
 @dataclass(frozen=True)

@@ -92,6 +92,8 @@ class Fact(ABC, Generic[T_co]):
     """Static sh text. It only fetches: it changes nothing, interprets nothing, and runs no file of the host."""
     seconds: ClassVar[int] = 30
     """The time limit of the script."""
+    hangs_by_subject: ClassVar[bool] = False
+    """Whether the script can hang at one subject and answer for the others, so that each is worth a run of its own."""
 
     @property
     def arguments(self) -> Sequence[str]:

@@ -46,6 +46,14 @@ class FactBatch:
         """The answer if the script does not end in time."""
         return Unknown(f"{self.kind.program} did not answer within {self.seconds:g} s", has_hung=True)
 
+    def is_worth_splitting(self, fetched: Fetched | Unknown) -> bool:
+        """Return whether a fact that this result leaves unknown may get an answer from a run of its own."""
+        if len(self.facts) == 1:
+            return False
+        if isinstance(fetched, Unknown):
+            return fetched.has_hung and self.kind.hangs_by_subject
+        return fetched.status not in TIMED_OUT or self.kind.hangs_by_subject
+
     def answers(self, fetched: Fetched) -> dict[AnyFact, FactAnswer[Any]]:
         """Return the answer to each of the facts."""
         if fetched.status in TIMED_OUT:
@@ -125,7 +133,7 @@ class HostFacts:
     def lacking(self, facts: Iterable[AnyFact]) -> list[FactBatch]:
         """Return what must be fetched for these facts. The caller may run it with scripts of its own, for `take`."""
         facts = [fact for fact in facts if fact not in self._answers]
-        if self._kept is not None:
+        if facts and self._kept is not None:
             self._answers |= self._kept.answers(facts)
         return batches_of((fact for fact in facts if fact not in self._answers), self.patience)
 
@@ -136,16 +144,17 @@ class HostFacts:
         again by itself.
         """
         alone = []
+        new: dict[AnyFact, FactAnswer[Any]] = {}
         for batch, fetched in results.items():
             if isinstance(fetched, Unknown):
-                self._answers |= dict.fromkeys(batch.facts, fetched)
-                continue
-            answers = batch.answers(fetched)
-            self._answers |= answers
-            if self._kept is not None:
-                self._kept.keep(answers)
-            if len(batch.facts) > 1 and fetched.status not in TIMED_OUT:
-                unknown = [fact for fact, answer in answers.items() if isinstance(answer, Unknown)]
+                new |= dict.fromkeys(batch.facts, fetched)
+            else:
+                new |= batch.answers(fetched)
+            if batch.is_worth_splitting(fetched):
+                unknown = [fact for fact in batch.facts if isinstance(new[fact], Unknown)]
                 alone += [FactBatch((fact,), batch.patience) for fact in unknown]
+        self._answers |= new
+        if self._kept is not None:
+            self._kept.keep(new)
         if alone:
             self.take(self._fetch(alone))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from runbook.events import emit
+from runbook.remote.first_pass import require_fresh_facts
 
 EVENT = "change_started"
 
@@ -14,4 +15,5 @@ def begin_change(host: str, what: str, *more: str) -> None:
     record shows the change even if the process dies before it has a result. Raises LockHeld, LockUnavailable and
     RecordError; the change must not be made then.
     """
+    require_fresh_facts()
     emit(event=EVENT, host=host, steps=[what, *more])

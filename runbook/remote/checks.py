@@ -23,6 +23,7 @@ from runbook.errors import (
 )
 from runbook.events import emit, emit_progress
 from runbook.facts.cache import cache
+from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
 from runbook.secrets import redact
 from runbook.views.marks import LITERAL, MARKS
@@ -213,7 +214,7 @@ def require(preconditions: Iterable[Precondition]) -> bool:
     After a wait, whatever was read before it is outdated. Raises CheckFailed for the first claim that does not hold;
     one that cannot be evaluated does not hold.
     """
-    cache.close()
+    require_fresh_facts()
     at_once = True
 
     def evaluate(precondition: Precondition) -> CheckOutcome:
@@ -239,15 +240,10 @@ def wait_for(name: str, probe: Callable[[], CheckOutcome], patience: float, inte
     started = time.monotonic()
 
     def evaluate() -> CheckOutcome:
-        uses = len(cache.used)
-        outcome = _outcome_of(probe)
-        if outcome.holds or not outcome.allowed or len(cache.used) == uses:
-            return outcome
-        cache.close()  # the claim may compare an earlier reading with what a service answers now
-        return _outcome_of(probe)
+        return cache.confirmed(partial(_outcome_of, probe), lambda outcome: outcome.holds or not outcome.allowed)
 
     def before_waiting(outcome: CheckOutcome) -> None:
-        cache.close()
+        require_fresh_facts()  # now, or a claim that never holds would be awaited in both passes
         left = patience - (time.monotonic() - started)
         step = f"waiting up to {left:.0f} s for: {name} ({outcome.text})"
         emit_progress(step)

@@ -28,6 +28,7 @@ from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE, ProbedState, Step
 from runbook.remote.engine.targets import NOT_SELECTED, Targets
 from runbook.remote.engine.waves import Waves, foresee
+from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, ApplyResult
@@ -326,6 +327,8 @@ class Hosts:
                 run.with_guards = partial(guards.guarded, host)
         _announce(name, self.mode, runs)
         _look(runs)
+        if self.mode is Mode.APPLY and any(run.failed or not run.finished for run in runs):
+            require_fresh_facts()
         if unsupported := [run for run in runs if run.unsupported]:
             self._without(unsupported, runs, name)
         return runs, guards

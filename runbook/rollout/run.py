@@ -15,7 +15,7 @@ import signal
 import sys
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -28,6 +28,7 @@ from rich.console import Console
 
 from runbook import own, settings
 from runbook.errors import LockHeld, LockUnavailable, RecordError
+from runbook.facts.cache import FactStore
 from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
 from runbook.outcomes import Outcome
 from runbook.paths import from_notebook
@@ -48,7 +49,7 @@ from runbook.rollout.recording import Recording
 from runbook.rollout.request import CELL_TIMEOUT as CELL_TIMEOUT
 from runbook.rollout.request import RolloutRequest
 from runbook.rollout.resuming.left_out import note_left_out
-from runbook.rollout.side_by_side import Lanes, independent
+from runbook.rollout.side_by_side import Lanes, independent, is_shipped
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data
 from runbook.views.terminal import SafeConsole
@@ -107,6 +108,7 @@ class _Rollout:
     """A running rollout.
 
     `beside` has the notebooks that run in `lanes`. Any other one runs alone, after all that come before it.
+    `facts` has what the chapters have read (`shared_facts.py`).
     """
 
     request: RolloutRequest
@@ -115,10 +117,20 @@ class _Rollout:
     console: Console
     beside: frozenset[Notebook]
     lanes: Lanes = field(default_factory=Lanes)
+    facts: FactStore[str, str] = field(default_factory=FactStore)
 
     @property
     def directory(self) -> Path:
         return self.recording.directory
+
+    @cached_property
+    def _sharing(self) -> set[str]:
+        """The numbers of the chapters that share their facts: those that cannot change a host unnoticed."""
+        if self.request.operation or self.request.active_checks:
+            return set()
+        only_reads = self.request.mode is not Mode.APPLY
+        notebooks = self.prepared.notebooks.items()
+        return {notebook.number for notebook, nb in notebooks if only_reads or is_shipped(notebook, nb)}
 
     def run(self) -> Finished:
         """Run the notebooks and close the record, whatever happens."""
@@ -149,7 +161,7 @@ class _Rollout:
         return partial(describe, mode=self.request.mode)
 
     def _supervising(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
-        """Answer the questions of the kernels: for their terms, for the lock, and at gates."""
+        """Answer the questions of the kernels: for their terms, for the lock, for facts, and at gates."""
         person = None
         if self.request.approving.asked and terminal.is_present():
             person = terminal.Terminal(self.console, sys.stdin.fileno(), listener.paused, listener.pulse.beat)
@@ -157,9 +169,10 @@ class _Rollout:
         def terms(chapter: str) -> Terms:
             self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
             consent = self.request.approving.consent(chapter)
-            return replace(self.prepared.terms, consent=consent, terminal=person is not None)
+            shares_facts = chapter in self._sharing
+            return replace(self.prepared.terms, consent=consent, terminal=person is not None, shares_facts=shares_facts)
 
-        return supervising(terms, self.recording.check_lock, person, self.request.choices)
+        return supervising(terms, self.recording.check_lock, person, self.request.choices, self.facts)
 
     def _run_until_stopped(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> int:
         """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""
@@ -197,6 +210,8 @@ class _Rollout:
                     self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))
                     continue
                 outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
+                if notebook.number not in self._sharing:
+                    self.facts.empty()
                 if outcome.is_failure and self.request.mode is Mode.APPLY:
                     break
             self.lanes.wait(for_all=True)

@@ -33,9 +33,10 @@ ALONE = frozenset({"0"})
 """Chapter 0 measures the clocks and the free memory of the hosts, and records versions that later chapters refine."""
 _ONLY_SECTIONS = re.compile(
     r"from runbook\.chapters import (\w+)\n+(\w+) = \1\.open\(site_file(?:, (\w+)=\3)*\)\n\2"
-    r"(?:\n\2\.\w+\((?:\w+=\d+)?\))*"
+    r"(?:\n\2\.\w+\((?:\w+=\d+)?\)"
+    r'|\n(\w+) = \2\.\w+\(\)\n\4\n\4 and \4\.frame\.query\("[^"@]*"\)\[\[[\w", ]*\]\])*'
 )
-"""Code that opens a chapter of the package with the notebook's parameters, and calls its methods."""
+"""Code that opens a chapter of the package with the notebook's parameters, calls its methods, and filters a table."""
 
 
 def independent(
@@ -49,11 +50,11 @@ def independent(
     if mode is Mode.APPLY or active_checks or not all(Login.of(host).is_direct for host in site.hosts):
         return frozenset()
     candidates = (notebook for notebook in prepared if notebook.number not in ALONE)
-    chosen = frozenset(notebook for notebook in candidates if _is_shipped(notebook, prepared[notebook]))
+    chosen = frozenset(notebook for notebook in candidates if is_shipped(notebook, prepared[notebook]))
     return chosen if len(chosen) > 1 else frozenset()
 
 
-def _is_shipped(notebook: Notebook, nb: NotebookNode) -> bool:
+def is_shipped(notebook: Notebook, nb: NotebookNode) -> bool:
     """Return whether a notebook has the code of the package's chapter. Its text and its parameters may differ."""
     path, code = SHIPPED / notebook.path.name, _code(nb.cells)
     if SHIPPED.is_symlink() and not _ONLY_SECTIONS.fullmatch("\n".join(code)):  # it would be compared with itself

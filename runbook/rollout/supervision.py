@@ -1,4 +1,4 @@
-"""What the kernel of a chapter asks of the rollout that started it, which has the lock, the options and the terminal.
+"""What the kernel of a chapter asks of the rollout that started it, which has lock, options, terminal and facts.
 
 Each question is a line of JSON on a connection of its own to a Unix socket in a private directory; so is its answer.
 """
@@ -19,6 +19,7 @@ import msgspec
 
 from runbook import sockets
 from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
+from runbook.facts.cache import FactStore
 from runbook.hashing import file_sha256
 from runbook.remote.engine.choices import Choices
 from runbook.remote.gates.consent import Consent
@@ -44,6 +45,7 @@ class Terms:
     terminal: whether a person can be asked. sources: the SHA-256 of the parameter files by their absolute paths.
     site_file, destinations: the real path of the parameter file, and the hash of where its `ssh.config` leads.
     own: the directory `own/`, if it is used. listed: the real paths of its files and of the `app_files`.
+    shares_facts: whether the chapter uses the rollout's facts.
     """
 
     consent: Consent = field(default_factory=Consent)
@@ -53,6 +55,7 @@ class Terms:
     destinations: str = ""
     own: tuple[str, ...] = ()
     listed: frozenset[str] = frozenset()
+    shares_facts: bool = False
 
     @classmethod
     def of(cls, site: Site, sources: Mapping[Path, str], own: Iterable[Path]) -> Terms:
@@ -115,6 +118,18 @@ class Supervisor:
         """Return the answer of the person at the terminal."""
         return self._call(GateAnswer, "gate", request.name, request.text, require_reason)
 
+    def get_facts(self, host: str, keys: list[str]) -> dict[str, tuple[str, float]]:
+        """Call `get` of the rollout's `FactStore`."""
+        return self._call(dict[str, tuple[str, float]], "get facts", host, keys)
+
+    def put_facts(self, host: str, answers: dict[str, str], read_at: float) -> None:
+        """Call its `put`."""
+        self._call(object, "put facts", host, answers, read_at)
+
+    def empty_facts(self) -> None:
+        """Call its `empty`."""
+        self._call(object, "empty facts")
+
     def _call(self, kind: type[Answer], *question: object) -> Answer:
         try:
             with socket.socket(socket.AF_UNIX) as connection:
@@ -141,9 +156,12 @@ def supervising(
     check_lock: Callable[[], None],
     terminal: Terminal | None,
     choices: Callable[[str], Choices] = lambda chapter: Choices(),
+    facts: FactStore[str, str] | None = None,
 ) -> Iterator[dict[str, str]]:
     """Answer the questions of kernels while the `with` block runs. Yields the environment variable for them."""
     answers: dict[str, Callable[..., Any]] = {"terms": terms, "lock": check_lock, "choices": choices}
+    facts = facts or FactStore()
+    answers |= {"get facts": facts.get, "put facts": facts.put, "empty facts": facts.empty}
     if terminal is not None:
         answers["gate"] = terminal.ask
 

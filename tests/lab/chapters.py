@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
+from unittest import mock
 
 import nbformat
 import pytest
@@ -20,7 +22,7 @@ from runbook.chapter import Chapter
 from runbook.concurrency import poll
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
 from runbook.remote.gates.consent import Consent
-from runbook.rollout.supervision import Terms
+from runbook.rollout.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import MasterEnsemble, Registrations
@@ -110,10 +112,17 @@ def run_notebook(
     path = NOTEBOOKS[chapter] if isinstance(chapter, int) else CHECKOUT / f"notebooks/operations/{chapter}.ipynb"
     variables: dict[str, Any] = {}
     tolerated = (ChapterFailed, DriftFound) if mode == "verify" else ()
-    with recording(directory), pytest.MonkeyPatch.context() as patch, suppress(*tolerated), _closing(variables):
+    is_alone = isinstance(chapter, int) and Supervisor.of_environment() is None and not parameters.get("active_checks")
+    with (
+        as_one_rollout() if is_alone else nullcontext(),
+        recording(directory),
+        pytest.MonkeyPatch.context() as patch,
+        suppress(*tolerated),
+        _closing(variables),
+    ):
         patch.setattr("runbook.remote.checks.poll", poll_longer)
         patch.setattr(services, "STEADY", BRIEFLY)
-        if isinstance(chapter, int) and mode != "apply":  # read ahead, as in the kernel of a rollout
+        if isinstance(chapter, int) and mode != "apply":
             patch.setattr("runbook.chapter.is_batch", lambda: True)
         for cell in nbformat.read(path, as_version=4).cells:
             if cell.cell_type == "code":
@@ -124,18 +133,25 @@ def run_notebook(
 
 
 @contextmanager
-def reviewed(plan: Journal) -> Iterator[None]:
-    """Approve the gates of chapters by their `plan`, as `--plan` does, and all others as `--approve` does."""
+def as_one_rollout(consent: Callable[[int], Consent] = lambda chapter: Consent()) -> Iterator[None]:
+    """Let the chapters that run inside share their facts. `consent` returns what is approved in a chapter."""
+
+    def terms(chapter: str) -> Terms:
+        return Terms(consent(int(chapter)), shares_facts=True)
+
+    with supervising(terms, lambda: None, None) as variables, mock.patch.dict(os.environ, variables):
+        yield
+
+
+def reviewed(plan: Journal) -> Consent:
+    """Approve the gates of a chapter by its `plan`, as `--plan` does, and all others as `--approve` does."""
     gates = plan.having("gate_expected")
-    consent = Consent(
+    return Consent(
         gates=frozenset(GATES),
         plan="of the test",
         consequences=frozenset(part for gate in gates for part in gate["consequences"]),
         diffs=frozenset((step, text) for gate in gates for step, text in gate.get("diffs", ())),
     )
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("runbook.chapter.Terms", lambda: Terms(consent))
-        yield
 
 
 @contextmanager

@@ -9,7 +9,6 @@ from __future__ import annotations
 import itertools
 import os
 from collections.abc import Iterator
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -21,6 +20,7 @@ from chapters import (
     Open,
     Operate,
     Rollouts,
+    as_one_rollout,
     changed,
     is_settled,
     recording,
@@ -31,6 +31,7 @@ from chapters import (
 import rehearsal as labs
 from rehearsal import Lab
 from runbook.chapter import Chapter
+from runbook.remote.gates.consent import Consent
 from runbook.site import Site
 from runbook.steps import services
 
@@ -129,10 +130,14 @@ def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.Tem
         ask(node, "mkdir /etc/mesos-master; echo 3secs > /etc/mesos-master/slave_ping_timeout; touch /run/before")
     journals: dict[tuple[str, int], Journal] = {}
     changed_by_plan: dict[str, str] = {}
+
+    def by_the_plan(chapter: int) -> Consent:
+        return reviewed(journals["plan", chapter])
+
     for name, mode in ROLLOUTS.items():
         directory = tmp_path_factory.mktemp(name)
-        for chapter in NOTEBOOKS:
-            with reviewed(journals["plan", chapter]) if name == "first" else nullcontext():
+        with as_one_rollout(by_the_plan) if name == "first" else as_one_rollout():
+            for chapter in NOTEBOOKS:
                 journals[name, chapter] = run_notebook(
                     chapter, directory / str(chapter), site_file, mode, yes=name == "second"
                 )

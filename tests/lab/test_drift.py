@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from asking import Ask, wait_for
-from chapters import Open, is_settled
+from chapters import Open, as_one_rollout, is_settled
 
 from rehearsal import Lab, Node
 from runbook.errors import GateRefused
@@ -83,8 +83,7 @@ def node(lab: Lab, ask: Ask, open_chapter: Open, site: Site) -> Iterator[Node]:
 
 def test_verify_names_manual_changes_and_apply_keeps_them(open_chapter: Open, ask: Ask, node: Node) -> None:
     pids = ask(node, PIDS)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("runbook.chapter.is_batch", lambda: True)  # read ahead, as in the kernel of a rollout
+    with as_one_rollout():
         results = [step for kind in DAEMONS for step in open_chapter(kind, "verify").start()]
     masters = open_chapter(MesosMasters, "verify", active_checks=True)
     results += masters.syslog()

@@ -10,7 +10,6 @@ import sys
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -95,8 +94,7 @@ def fetched_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the plans of a test share their facts. They change nothing, and fetching takes most of their time."""
     shared = FactCache()
     shared.open()
-    by_name = SimpleNamespace(of=lambda session: shared.of(session.name))  # each plan has new sessions
-    monkeypatch.setattr("runbook.remote.engine.fetching.cache", by_name)
+    monkeypatch.setattr("runbook.remote.engine.fetching.cache", shared)
 
 
 @pytest.mark.usefixtures("fetched_once")

@@ -64,6 +64,17 @@ def test_versions_of_all_software_are_recorded(rolled_out: Rollouts) -> None:
 
 
 @pytest.mark.parametrize("chapter", NOTEBOOKS)
-def test_verify_reads_ahead_and_apply_does_not(rolled_out: Rollouts, chapter: int) -> None:
-    assert any("read_at" in end for end in rolled_out["verify", chapter].having("section_finished"))
-    assert not any("read_at" in end for end in rolled_out["second", chapter].having("section_finished"))
+@pytest.mark.parametrize("rollout", ["second", "verify"])
+def test_kept_facts_show_that_nothing_differs(rolled_out: Rollouts, rollout: str, chapter: int) -> None:
+    assert any("read_at" in end for end in rolled_out[rollout, chapter].having("section_finished"))
+
+
+@pytest.mark.parametrize("chapter", NOTEBOOKS)
+def test_no_change_rests_on_a_kept_fact(rolled_out: Rollouts, chapter: int) -> None:
+    has_acted = False
+    for event in rolled_out["first", chapter]:
+        if event["event"] in ("change_started", "gate"):
+            has_acted = True
+        elif event["event"] == "section_finished":
+            assert not (has_acted and "read_at" in event), event
+            has_acted = False

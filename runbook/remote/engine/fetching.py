@@ -23,8 +23,12 @@ MAX_RECONNECTS = 2
 
 
 def host_facts(session: SshSession, mode: Mode) -> HostFacts:
-    """Begin a reading of a host. In mode `apply` every fact is fresh; otherwise it may come from the cache."""
-    kept = None if mode is Mode.APPLY else cache.of(session)
+    """Begin a reading of a host. Its facts may come from the cache; in mode `apply` only inside `cache.consulted`."""
+    kept = None
+    if cache.is_open:
+        login = session.login
+        reader = (session.name, login.address, login.port, login.user, login.become)
+        kept = cache.of(reader, for_apply=mode is Mode.APPLY)
     return HostFacts(partial(fetch, session), session.name, kept)
 
 

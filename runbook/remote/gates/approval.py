@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 from runbook.errors import GateRefused, SigningError
 from runbook.events import emit, emit_progress
 from runbook.interactive import is_interactive, operator
+from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
 from runbook.remote.gates.rounds import cleared
@@ -87,6 +88,7 @@ class Approval:
         `covers` and `diffs` see `GateRequest`. Raises GateRefused if the gate is not approved.
         """
         request = GateRequest(name, question, evidence, covers, diffs)
+        require_fresh_facts()
         answer = self._answer(request)
         second, problem = None, None
         if answer.approved and any(map(self.needs_two, request.gates)):

@@ -21,6 +21,7 @@ import pandas as pd
 
 from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
@@ -110,6 +111,7 @@ class DockerSnapshot:
         now = daemon_states(own)[host.name]
         outcome = self.compare(host, now, cache(lambda: MarathonTasks.ask(hosts.site)))
         if outcome.holds and now.awaited is not None and hosts.mode is Mode.APPLY:
+            require_fresh_facts()
             own.selected().run_checked(FORGET)
         return outcome
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from runbook.causes import Area, ClusterReading
-from runbook.causes.diagnosis import find_causes
+from runbook.causes import Area
+from runbook.causes.diagnosis import confirmed_causes
 from runbook.findings import Findings
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
@@ -11,5 +11,5 @@ from runbook.site import Site
 
 def explain(site: Site, hosts: Hosts) -> Findings:
     """Return the troubles of these hosts and of their Docker. Raises nothing."""
-    with ClusterReading(site, hosts, patience=None) as cluster:
-        return find_causes(cluster, (Area.HOST, Area.DOCKER), [host.name for host in hosts]).findings("Docker")
+    names = [host.name for host in hosts]
+    return confirmed_causes(site, hosts, (Area.HOST, Area.DOCKER), names).findings("Docker")

@@ -14,6 +14,7 @@ from runbook.events import emit
 from runbook.records.summary import Summary
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.targets import NOT_SELECTED
+from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.marathon.apps import app_id
@@ -98,6 +99,8 @@ class ChapterWithApps(Chapter):
             return self.check(claim, lambda: CheckOutcome.not_evaluated(f"{NOT_SELECTED}: it needs all slaves"))
         try:
             return self.check(claim, probe, deadline)
+        except FreshFactsNeeded:  # the section begins again, and needs the app
+            raise
         except BaseException:
             self._remove_temporary()
             raise

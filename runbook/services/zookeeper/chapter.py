@@ -12,6 +12,7 @@ from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
+from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
@@ -165,12 +166,16 @@ class ZooKeeper(Chapter):
         if self.mode is Mode.APPLY:
             self.store("marathon", lambda: _summary(before_restart(self.site)))
         earlier, self._restarted = self._restarted, True  # a call that fails may have restarted members
-        result = self._members.rolling(
-            steps,
-            until=self._is_back,
-            order=lambda hosts: ensemble_of(self.site, running).order(hosts),
-            name="zkServer.sh",
-        )
+        try:
+            result = self._members.rolling(
+                steps,
+                until=self._is_back,
+                order=lambda hosts: ensemble_of(self.site, running).order(hosts),
+                name="zkServer.sh",
+            )
+        except FreshFactsNeeded:  # it comes before any change
+            self._restarted = earlier
+            raise
         self._restarted = earlier or bool(result.having(Status.CHANGED))
         return result
 
