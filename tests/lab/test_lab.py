@@ -506,6 +506,16 @@ def test_a_container_returns_after_a_restart_of_docker(docker_node: Node, ask: A
     assert ask(docker_node, "docker inspect -f '{{.State.StartedAt}}' web") > started
 
 
+@pytest.mark.parametrize("command", ["pull", "-H unix:///var/run/docker.sock pull", "run --rm", "create"])
+def test_a_missing_image_of_the_lab_is_not_sought_on_docker_hub(
+    docker_node: Node, lab: Lab, ask: Ask, command: str
+) -> None:
+    output = lab.exec(docker_node, f"docker {command} lab/missing:1")
+    assert output.status != 0
+    assert re.search("not found|No such image", output.stderr)
+    assert "registry-1.docker.io" not in output.stderr + ask(docker_node, "journalctl -u docker")
+
+
 def test_all_images_share_the_layer_of_the_userland(docker_node: Node, ask: Ask) -> None:
     layers = [
         json.loads(ask(docker_node, f"docker inspect -f '{{{{json .RootFS.Layers}}}}' {tag}"))

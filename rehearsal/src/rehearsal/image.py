@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import shutil
 import subprocess
 import tempfile
@@ -166,6 +167,11 @@ def _require_space(engine: Engine, directory: LabDirectory) -> None:
 
 
 def _debootstrap(engine: Engine, directory: LabDirectory, progress: Progress) -> str:
+    if os.geteuid() != 0:
+        raise LabError(
+            f"{DEBIAN} cannot be pulled, and only root can create it with debootstrap",
+            f"give the engine access to a registry, load {DEBIAN} with `docker load`, or run as root",
+        )
     if shutil.which("debootstrap", path=engines.ENVIRONMENT["PATH"]) is None:
         progress("installing debootstrap")
         engines.install("debootstrap", "debian-archive-keyring")
