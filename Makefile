@@ -42,11 +42,20 @@ define need
 		if [[ $$missing = *openssh-server* && -d /run/systemd/system ]]; then systemctl disable --now ssh.socket ssh.service; fi; \
 	else echo "programs are missing: install$$missing and run make again" >&2; exit 1; fi
 endef
+QUICK_PROGRAMS := dash git ssh:openssh-client
 SERVERS := /usr/sbin/sshd:openssh-server java:default-jre-headless /usr/share/java/zookeeper.jar:libzookeeper-java
+ALL_PROGRAMS = $(QUICK_PROGRAMS) $(SERVERS) $(CHROMIUM) shellcheck busybox:busybox-static jq age openssl \
+	createrepo_c:createrepo-c rpmbuild:rpm ip:iproute2 unshare:util-linux
+
+# Passes on the output of a rollout, whose last line is its record. It outlives Ctrl-C, after which that line still comes.
+define with_report
+{ trap '' INT; record=; while IFS= read -r line; do printf '%s\n' "$$line"; record=$$line; done; \
+	[ ! -f "$$record/report.html" ] || printf '\nreport: %s\n' "$$record/report.html"; }
+endef
 
 .PHONY: help
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: environment
 environment: $(VENV)/.ready ## the Python environment in .venv, exactly as in requirements.lock
@@ -71,27 +80,50 @@ $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
 	@$(BIN)/python -m pip install -q --no-deps --no-build-isolation -e . -e rehearsal
 	@touch $@
 
+.PHONY: lab-prerequisites
+lab-prerequisites:
+	@$(dir $(realpath $(firstword $(MAKEFILE_LIST))))rehearsal/prerequisites.sh
+
+# The first prerequisite of each target that destroys what the user has on the lab.
+.PHONY: new-nodes
+new-nodes: lab-prerequisites
+	@echo "This recreates the lab's nodes, which lose their data. Afterwards, \`make down rollout\` gives you a new lab."
+
 .PHONY: lab
-lab: environment ## the rehearsal cluster on this machine
+lab: lab-prerequisites environment ## the rehearsal cluster on this machine
 	$(BIN)/runbook lab up --nodes $(NODES)
 
 # `lab` has just written LAB_SITE, so that file is known to describe the lab. Any other SITE is asked at its gates.
 .PHONY: rollout
 rollout: lab ## roll out every chapter on the lab and leave a record in outputs/
-	$(BIN)/runbook rollout $(SITE) --mode $(MODE) $(if $(filter $(abspath $(SITE)),$(abspath $(LAB_SITE))),--yes)
+	@$(BIN)/runbook rollout $(SITE) --mode $(MODE) $(if $(filter $(abspath $(SITE)),$(abspath $(LAB_SITE))),--yes) | $(with_report)
+	@echo "next:   $(BIN)/runbook status $(SITE)"
 
 .PHONY: check
 check: environment ## formatting, lint, types, import layers, declared dependencies, dead code
+	@$(MAKE) --no-print-directory -j 2 check-types check-others
+
+.PHONY: check-types check-others
+check-types:
+	$(BIN)/mypy -p runbook -p rehearsal
+
+check-others:
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/mypy -p runbook -p rehearsal
 	$(BIN)/lint-imports
 	$(BIN)/deptry .
 	$(BIN)/vulture
 
+.PHONY: quick-programs
+quick-programs:
+	$(call need,$(QUICK_PROGRAMS))
+
+.PHONY: test
+test: quick-programs check ## the checks and the quick tests; needs no root, Docker, conda or browser
+	$(PYTEST) -n $(JOBS) -m 'not integration and not long and not lock' tests/simulation tests/unit rehearsal/tests/unit
+
 .PHONY: quick
-quick: check ## checks, the simulation, and unit tests without the mark `slow`; needs no root and no lab
-	$(PYTEST) -n $(JOBS) -m 'not slow and not long and not lock' tests/simulation tests/unit rehearsal/tests/unit
+quick: test
 
 # Client libraries of other projects for the contract tests. The file explains why they are installed separately.
 $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(VENV)/.ready
@@ -99,14 +131,12 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 	@touch $@
 
 # Only a test with the mark `flaky` and its reason is repeated (tests/reruns.py); its first failure is shown.
-# The tests on nodes take longest and mostly wait, so one more process runs all others beside them; a third would only
-# slow them down. Contract tests come last: they use the lab's engine, which the first tests on nodes kill.
-.PHONY: test
-test: environment ## checks, and unit, contract, lab and browser tests; not test-operations, sweep or soak
-	@$(CLEAN) $(MAKE) --no-print-directory -j 2 lab check $(VENV)/.third-party
-	$(call need,$(CHROMIUM) shellcheck busybox:busybox-static dash jq age createrepo_c:createrepo-c ssh-agent:openssh-client \
-		rpmbuild:rpm ip:iproute2 unshare:util-linux git $(SERVERS))
-	$(PYTEST) --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder \
+# The tests on nodes run in one process, and all others beside them. Contract tests come last: they use the lab's engine,
+# which the first tests on nodes kill.
+.PHONY: test-integration
+test-integration: new-nodes lab $(VENV)/.third-party ## the tests on the lab, with real servers and in a browser; recreates the lab's nodes
+	$(call need,$(ALL_PROGRAMS))
+	$(PYTEST) --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder -m 'integration and not long and not lock' \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs
@@ -124,12 +154,12 @@ screenshots: lab ## the pictures of the documentation, from the lab
 	$(BIN)/python -m docs.screenshots $(SITE)
 
 .PHONY: example
-example: lab ## renew the record in outputs/example; recreates the lab's nodes, which lose their data
+example: new-nodes lab ## renew the record in outputs/example; recreates the lab's nodes, which lose their data
 	$(call need,unshare:util-linux mount hostname)
 	$(BIN)/python -m docs.example
 
 .PHONY: transcripts
-transcripts: lab ## renew the output in the guides, or in PAGES; recreates the lab's nodes, which lose their data
+transcripts: new-nodes lab ## renew the output in the guides, or in PAGES; recreates the lab's nodes, which lose their data
 	$(call need,unshare:util-linux mount hostname age createrepo_c:createrepo-c openssl ssh-keygen:openssh-client)
 	$(BIN)/python -m docs.transcripts $(PAGES)
 
@@ -141,13 +171,24 @@ open: environment ## JupyterLab on copies of the notebooks, with a start page an
 notebooks: environment ## JupyterLab on the notebooks of this checkout themselves
 	$(BIN)/jupyter lab --notebook-dir=.
 
+# The values of the mark `long(part=…)`.
+PARTS := backups changes export guides layouts members readings rebuild servers sweep troubles
+.PHONY: test-long
+test-long: known-part new-nodes environment $(VENV)/.third-party ## one PART of the long tests; recreates the lab's nodes
+	$(call need,$(ALL_PROGRAMS))
+	$(PYTEST) --durations 15 -m 'long(part="$(PART)")'
+
+.PHONY: known-part
+known-part:
+	@[ -n "$(filter $(PART),$(PARTS))" ] || { echo "name one of these with PART=: $(PARTS)" >&2; exit 1; }
+
 .PHONY: test-operations
-test-operations: environment ## the tests of operations that take minutes on the lab
-	$(call need,age createrepo_c:createrepo-c ip:iproute2 ssh:openssh-client)
-	$(PYTEST) --durations 15 -m 'long and not long(part="sweep")' tests/lab tests/contract/mysql
+test-operations: new-nodes environment $(VENV)/.third-party ## all those parts but the sweep; recreates the lab's nodes
+	$(call need,$(ALL_PROGRAMS))
+	$(PYTEST) --durations 15 -m 'long and not long(part="sweep")'
 
 .PHONY: sweep
-sweep: environment ## kill rollouts on the lab at many moments, and resume them
+sweep: new-nodes environment ## kill rollouts at many moments, and resume them; recreates the lab's nodes
 	$(PYTEST) -m long tests/lab/test_resume.py
 
 .PHONY: soak
@@ -170,14 +211,15 @@ soak-bank: environment ## back up and restore real MySQL and MariaDB among clien
 
 # The seed is fixed, so that a second run cannot pass by drawing other scenarios. Each stage gets new nodes,
 # because an interrupted or failed test can leave them in any state.
-STAGES = test test-operations sweep soak-simulation soak-lab soak-bank
+STAGES = test test-integration $(PARTS) soak-simulation soak-lab soak-bank
+target-of = $(if $(filter $(1),$(PARTS)),test-long PART=$(1),$(1))
 soak-simulation-options = SEED=$(SEED) SCENARIOS=$(SCENARIOS)
 soak-lab-options = SEED=$(SEED) MINUTES=$(MINUTES)
 soak-bank-options = SEED=$(SEED) MINUTES=$(MINUTES)
 .PHONY: test-all
 test-all: SEED = 1
-test-all: environment ## test, test-operations, sweep and soak on one commit (hours); continues where it stopped
-	@$(CLEAN) $(BIN)/python -m tests.stages --before down $(foreach stage,$(STAGES),"$(strip $(stage) $($(stage)-options))")
+test-all: new-nodes environment ## all tests and the soak (hours), continuing where it stopped; recreates the lab's nodes
+	@$(CLEAN) $(BIN)/python -m tests.stages --before down $(foreach stage,$(STAGES),"$(strip $(call target-of,$(stage)) $($(stage)-options))")
 
 # One lock for every supported Python and system: markers choose where a release wants a newer Python.
 .PHONY: lock

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from centos7_lint import violations
 from hypothesis import HealthCheck, settings
-from reruns import refuse_unjustified
+from reruns import WITH_DAEMONS, refuse_unjustified
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
@@ -53,6 +53,9 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> _OneLab
 @pytest.hookimpl(tryfirst=True)  # before tests are deselected
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     refuse_unjustified(items)
+    for item in items:
+        if WITH_DAEMONS.match(item.nodeid) or item.get_closest_marker("slow"):
+            item.add_marker(pytest.mark.integration)
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:

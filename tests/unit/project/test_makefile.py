@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
+import socket
 import subprocess
 from pathlib import Path
 
@@ -34,15 +36,33 @@ def received(directory: Path, *command: str | Path) -> set[str]:
 
 def make(directory: Path, target: str) -> set[str]:
     """Make a target without installing anything."""
-    doubles = ("BIN=bin", "MAKE=bin/make", "need=")
+    doubles = (
+        "BIN=bin",
+        "MAKE=bin/make",
+        "need=",
+        "--old-file=lab",
+        "--old-file=lab-prerequisites",
+        "--old-file=.venv/.third-party",
+    )
     program = shutil.which("make") or pytest.skip("make is not installed")
     return received(
-        directory, program, "-s", "-f", ROOT / "Makefile", "-o", "environment", "-o", "check", *doubles, target
+        directory, program, "-s", "-f", ROOT / "Makefile", "-o", "environment", "-o", "check", *doubles, *target.split()
     )
 
 
 @pytest.mark.parametrize(
-    "target", ["quick", "test", "test-all", "test-operations", "sweep", "soak-simulation", "soak-bank"]
+    "target",
+    [
+        "quick",
+        "test",
+        "test-integration",
+        "test-long PART=export",
+        "test-all",
+        "test-operations",
+        "sweep",
+        "soak-simulation",
+        "soak-bank",
+    ],
 )
 def test_tests_do_not_inherit_settings(tmp_path: Path, target: str) -> None:
     assert make(tmp_path, target) == {*KEPT}
@@ -55,7 +75,7 @@ def test_ci_does_not_inherit_settings(tmp_path: Path) -> None:
 def test_ci_allows_no_skip(tmp_path: Path) -> None:
     write_program(tmp_path, "make", f'exec {shutil.which("make")} --dry-run -o environment MAKE=true "$@"')
     printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
-    assert "/pytest -p no_skips " in printed
+    assert printed.count("/pytest -p no_skips ") == printed.count("/pytest ") == 2
 
 
 def test_ci_uses_the_systems_python(tmp_path: Path) -> None:
@@ -77,15 +97,70 @@ def test_ci_uses_the_systems_python(tmp_path: Path) -> None:
 def test_rollout_approves_gates_only_on_its_lab(tmp_path: Path, variables: dict[str, str], arguments: str) -> None:
     command = [shutil.which("make"), "--dry-run", "-f", ROOT / "Makefile", "-o", "lab", "rollout"]
     printed = subprocess.check_output(command, cwd=tmp_path, env={"PATH": os.defpath} | variables, text=True)
-    assert printed.strip() == f".venv/bin/runbook rollout {arguments}"
+    assert printed.partition("|")[0].strip() == f".venv/bin/runbook rollout {arguments}"
 
 
 def test_no_other_file_can_be_declared_to_be_the_lab(tmp_path: Path) -> None:
     command = [shutil.which("make"), "--dry-run", "-f", ROOT / "Makefile", "-o", "lab", "rollout", "LAB_SITE=mine.yml"]
     printed = subprocess.check_output(command, cwd=tmp_path, env={"PATH": os.defpath}, text=True)
-    assert printed.strip() == ".venv/bin/runbook rollout parameters/lab.yml --mode apply --yes"
+    assert printed.partition("|")[0].strip() == ".venv/bin/runbook rollout parameters/lab.yml --mode apply --yes"
 
 
 @pytest.mark.parametrize("target", ["rollout", "open"])
 def test_an_operator_keeps_terminal_and_locale(tmp_path: Path, target: str) -> None:
     assert make(tmp_path, target) == {*KEPT, *DROPPED}
+
+
+def run_make(directory: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Run make in a directory whose `bin` comes first in PATH."""
+    environment = {"PATH": f"{directory}/bin:{os.defpath}", **variables}
+    command = [shutil.which("make"), "-s", "-f", ROOT / "Makefile", "BIN=bin", *arguments]
+    return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize("status", [0, 1])
+def test_rollout_ends_with_its_report(tmp_path: Path, status: int) -> None:
+    write_program(tmp_path / "bin", "runbook", f"mkdir 'a b'; touch 'a b/report.html'; echo 'a b'; exit {status}")
+    done = run_make(tmp_path, "-o", "lab", "rollout")
+    following = "" if status else "next:   bin/runbook status parameters/lab.yml\n"
+    assert done.stdout == f"a b\n\nreport: a b/report.html\n{following}"
+    assert bool(done.returncode) == bool(status)
+
+
+@pytest.mark.parametrize("target", ["rollout", "test-integration", "test-all"])
+@pytest.mark.parametrize(("system", "reason"), [("Darwin", "it needs Linux"), ("Linux", "there is no Docker engine")])
+def test_nothing_is_installed_where_no_lab_can_run(tmp_path: Path, target: str, system: str, reason: str) -> None:
+    write_program(tmp_path / "bin", "uname", f"echo {system}")
+    done = run_make(tmp_path, target, DOCKER_HOST=f"unix://{tmp_path}/none")
+    assert done.stderr.startswith(f"The lab cannot run here: {reason}")
+    assert "make test " in done.stderr
+    assert (done.returncode, done.stdout, os.listdir(tmp_path)) == (2, "", ["bin"])
+
+
+def test_access_to_an_engine_is_enough_for_the_lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_program(tmp_path / "bin", "id", "echo 1000")
+    monkeypatch.chdir(tmp_path)  # the path of a socket must be short
+    with socket.socket(socket.AF_UNIX) as engine:
+        engine.bind("docker.sock")
+        assert run_make(tmp_path, "lab-prerequisites", DOCKER_HOST="unix://docker.sock").returncode == 0
+
+
+@pytest.mark.parametrize(
+    "target", ["test-integration", "test-long", "test-operations", "sweep", "test-all", "example", "transcripts"]
+)
+def test_a_target_says_first_that_it_recreates_the_nodes(tmp_path: Path, target: str) -> None:
+    done = run_make(tmp_path, "-o", "lab-prerequisites", "PART=export", target)  # it finds nothing to install from
+    assert done.stdout.startswith("This recreates the lab's nodes")
+
+
+def test_the_quick_tests_leave_the_lab_alone(tmp_path: Path) -> None:
+    commands = run_make(tmp_path, "--dry-run", "-o", "environment", "MAKE=true", "test").stdout
+    assert "bin/pytest" in commands
+    assert not re.search(r"\blab\b", commands)
+
+
+def test_each_long_test_belongs_to_a_part_of_the_makefile(tmp_path: Path) -> None:
+    offered = run_make(tmp_path, "test-long").stderr.splitlines()[0].partition(": ")[2].split()
+    files = [*ROOT.glob("tests/**/*.py"), *ROOT.glob("rehearsal/tests/**/*.py")]
+    marks = {mark for file in files for mark in re.findall(r"mark\.long\b(\(.*?\))?", file.read_text("utf-8"))}
+    assert marks == {f'(part="{part}")' for part in offered}
