@@ -162,7 +162,7 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
 
 def _script_of(batch: FactBatch) -> str:
     """Return a word for the script of facts, by which `_frame` finds them again."""
-    word = f"facts {hash(batch)}"
+    word = f"facts {batch.kind.__name__} {hash(batch)}"  # facts of two kinds about one path have the same hash
     World.batches[word] = batch
     return word
 
