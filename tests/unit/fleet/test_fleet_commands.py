@@ -23,11 +23,11 @@ from runbook.fleet import FleetRun
 from runbook.records import record
 from runbook.records.process import start_time
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("shared_site_server")]
 
 
 @pytest.fixture
-def home(tmp_path, shared_site_server):
+def home(tmp_path):
     with machine(tmp_path / "home") as started:
         yield started
     for order in tmp_path.glob("*/sites/*.order"):  # the process of a site outlives its worker

@@ -17,7 +17,7 @@ from runbook.fleet.job import SiteAnswer, SiteJob
 from runbook.fleet.order import FleetOrder
 from runbook.records import record
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("shared_site_server")]
 RECORDS = Path("outputs/sites/a")
 
 
@@ -26,7 +26,7 @@ def name(number):
 
 
 @pytest.fixture
-def send(tmp_path, monkeypatch, shared_site_server):
+def send(tmp_path, monkeypatch):
     """Carry out the job with a number for the site `a`, as if no answer to an earlier one had arrived."""
     monkeypatch.chdir(working_directory(tmp_path, a=""))
     order = FleetOrder(command="apply", options={"mode": "apply"})

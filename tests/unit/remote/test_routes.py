@@ -236,6 +236,7 @@ def test_name_that_exists_only_behind_the_gateway_is_resolved_there(
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
     monkeypatch.setattr(socket, "gethostbyname", unknown)
+    fleet["node2"].program("ip", "echo '1: lo inet 127.0.0.1/8'")
     fleet["node2"].program("getent", 'echo "127.0.1.1 STREAM $2"; echo "198.51.100.7 STREAM $2"')
     assert ip_of(behind(fleet).hosts[0].model_copy(update={"address": "node1.invalid"})) == "198.51.100.7"
 
