@@ -346,6 +346,9 @@ class _Fleet:
     def __iter__(self) -> Iterator[Any]:
         return iter(self.site.hosts)
 
+    def ask(self, _: object) -> dict[str, Any]:
+        return {}
+
     def run(self, script: str, *_: Any, **__: Any) -> NoReturn:
         self.sent.append(script)
         raise _Asked
