@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from local_host import LocalHost
 from mesos_site import site as mesos_site
+from needs import needs_program
 
 from runbook import secrets
 from runbook.errors import ChapterFailed, HostUnreachable, ParameterError
@@ -103,6 +104,7 @@ def test_logs_are_limited_to_the_period(host: LocalHost, tmp_path: Path) -> None
     ]
 
 
+@needs_program("curl")
 def test_everything_is_collected_although_no_service_runs(host: LocalHost) -> None:
     site = mesos_site()
     member = site.hosts[0].model_copy(update={"address": "127.0.113.9"})

@@ -68,6 +68,7 @@ def test_a_name_without_an_interface_prevents_no_backup(monkeypatch: pytest.Monk
 
 
 def test_the_names_of_a_url_cost_one_login(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet["node1"].program("ip", "echo '1: lo inet 127.0.0.1/8'")
     fleet["node1"].program("getent", 'case $2 in (zk?) echo "192.0.2.${2#zk} STREAM";; (*) exit 2;; esac')
     logins = Mock(wraps=addresses.SshSession)
     monkeypatch.setattr(addresses, "SshSession", logins)

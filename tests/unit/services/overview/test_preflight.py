@@ -13,6 +13,7 @@ from fleet import Fleet
 from model_docker import HUNG, running_docker, silenced
 from model_host import ModelHost
 from model_system import GB, disk, networked, with_system
+from needs import needs_program
 from rich.console import Console
 
 from runbook.cli import main
@@ -463,6 +464,7 @@ def test_a_missing_or_malformed_os_release_is_an_unknown_system(content: str | N
     }
 
 
+@needs_program("ip")
 def test_a_real_host_is_read(fleet: Fleet) -> None:
     checks = preflight.run(fleet.site()).checks
     assert all(checks[name][0].severity is not UNKNOWN for name in ("clock", "system", "memory", "disk", "address"))
