@@ -6,8 +6,10 @@ import codecs
 import errno
 import os
 import re
+import shlex
 import stat
 import threading
+import unicodedata
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, wraps
@@ -70,6 +72,88 @@ def cached_until_modified(read: Callable[[Path], T]) -> Callable[[Path], T]:
     return read_once
 
 
+class NotLocal(ValueError):
+    """A text that the file system would accept as a path, but that means something else."""
+
+    def __init__(self, message: str, hint: str) -> None:
+        super().__init__(message, hint)
+        self.message, self.hint = message, hint
+
+    def __str__(self) -> str:
+        return f"{self.message}\n  hint: {self.hint}"
+
+
+LOCAL_HINT = "name a path on this machine"
+STORE_HINT = "name a directory on this machine, and copy it as docs/how-to/keep-backups-off-site.md describes"
+_VARIABLE = re.compile(r"\$[A-Z_{(]|(?<![^/])\$[a-z]|%[A-Za-z_]{3,}%|^%[a-z]/|\{\{|`[^`]+`")
+"""A variable or command of a shell, Windows, systemd or Jinja."""
+_NAME_WITH_COLON = re.compile(
+    r"""  (?:[^:@]*[T_ -])? \d\d:\d\d(?!\d) .*              # before-2026-11-30T14:05
+        | [^:@]+ : v?\d.* \.(?:tar|tgz|tar\.\w+|rpm)        # mysql:5.7.tar
+    """,
+    re.VERBOSE,
+)
+
+
+def local_path(text: str, base: Path = Path(), *, is_input: bool = False, hint: str = LOCAL_HINT) -> Path:
+    """Return the path that a person wrote, from `base` and with `~` expanded.
+
+    Raises NotLocal for a URL, a place on another machine, or a variable; `hint` is for the first two. If something
+    was written to the literal path, the error names it. `is_input`: the path is only read, so one that exists is meant.
+    """
+    if not text.strip():
+        raise NotLocal("the path is empty", hint)
+    try:
+        path = base / Path(text).expanduser()
+    except RuntimeError:
+        user = Path(text).parts[0][1:]
+        raise NotLocal(f"no user {user} on this machine", "write the full path instead of ~") from None
+    error = _other_notation(text, hint) or _unexpanded(text, path)
+    if error is None:
+        return path
+    if not os.path.lexists(path):
+        raise error
+    if is_input:
+        return path
+    raise NotLocal(error.message, f"{error.hint}. {where_written(path)}")
+
+
+def where_written(path: Path) -> str:
+    """Return the sentence that leads to the data below a path that was taken literally."""
+    place = shlex.quote(os.path.abspath(path))
+    return f"What was written under this name is on this machine, in {place}: give that path to reach it, or move it"
+
+
+def _other_notation(text: str, hint: str) -> NotLocal | None:
+    """Return the error for the notation of another program. It quotes no login."""
+    if text != text.lstrip():
+        return NotLocal("the path begins with a blank", "remove the blank")
+    if text.startswith("\N{FULLWIDTH TILDE}"):
+        return NotLocal("the path begins with a full-width tilde", "write ~")
+    if url := re.match(r"[\w+.:-]+://", unicodedata.normalize("NFKC", text)):
+        return NotLocal(f"{url[0]}… is a URL, not a path", hint)
+    if re.match(r"(?:[A-Za-z]:|\\|\.\.?)\\", text):
+        return NotLocal("this is a path of Windows", hint)
+    if (share := re.match(r"/(/[^/]+)/", text)) and not os.path.exists(share[1]):
+        return NotLocal("//HOST/… names a share of another machine", hint)
+    first = text.partition("/")[0]
+    if ":" in first and not _NAME_WITH_COLON.fullmatch(first):
+        message = f"{first.partition(':')[0]}:… names another machine or a service, not a path"
+        return NotLocal(message, f"{hint}; begin a local name that has a colon with ./")
+    return None
+
+
+def _unexpanded(text: str, path: Path) -> NotLocal | None:
+    """Return the error for a variable, unless the text spells out the way to something that has this very name."""
+    if not _VARIABLE.search(text):
+        return None
+    innermost = next((place for place in (path, *path.parents) if _VARIABLE.search(place.name)), path)
+    if not _VARIABLE.match(text) and os.path.lexists(innermost):
+        return None
+    message = f"{innermost.name!r} has a variable, which is not expanded here"
+    return NotLocal(message, "write its value; ~ stands for your home directory")
+
+
 def upwards(name: str | Path) -> Path:
     """Find a default such as `outputs`: here, or in a parent up to the top of the working directory.
 
@@ -93,6 +177,7 @@ def from_notebook(path: str | Path) -> Path:
     """
     if os.path.exists(path):
         return Path(path)
+    path = os.path.expanduser(path)
     for directory in (Path.cwd(), *_parents_in_working_directory()):
         candidate = directory.parent / path
         if directory.name in _KERNEL_DIRECTORIES and os.path.exists(candidate) and foreign_owner(candidate) is None:

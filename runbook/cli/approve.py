@@ -8,6 +8,7 @@ import click
 
 from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, echo
+from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import RecordError
 
 
@@ -17,7 +18,9 @@ from runbook.errors import RecordError
 @click.option(
     "--hash", "--plan", "plan", metavar="HASH", help="The hash of the plan, or its beginning.  [default: the newest]"
 )
-@click.option("--sign", "key", metavar="KEY", help="An Ed25519 key: a file, `agent`, or agent:FINGERPRINT.")
+@click.option(
+    "--sign", "key", type=SIGNING_KEY, metavar="KEY", help="An Ed25519 key: a file, `agent`, or agent:FINGERPRINT."
+)
 def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
     """Approve a gate as the second person.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -25,6 +26,7 @@ from runbook.cli.common import (
     site_argument,
 )
 from runbook.cli.operate import parameters_of
+from runbook.cli.path_types import STORE
 from runbook.cli.running import Invocation, given_options, record_options
 from runbook.cli.stores import backups_in, open_store, optional_store_argument, site_name, store_argument
 from runbook.errors import COMMAND_LINE, BackupError, ParameterError, Problem
@@ -60,7 +62,7 @@ saving_options = combined(
 def directory_option(released: str) -> Decorator:
     """Return the option for the directory of the backups. `released` is its earlier name in this command."""
     text = "The directory of the backups.  [default: backups.store of SITE]"
-    return click.option("--directory", released, type=DIRECTORY, help=text)
+    return click.option("--directory", released, type=STORE, help=text)
 
 
 def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
@@ -70,7 +72,10 @@ def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
         if not str(value).strip(", "):  # an empty variable must not select everything
             raise click.UsageError(f"--{option.replace('_', '-')} is empty")
         if isinstance(value, tuple):
-            return ",".join(text(option, item) for item in value)
+            items = [text(option, item) for item in value]
+            if any("," in item and os.path.isfile(item) for item in items):
+                return json.dumps(items, ensure_ascii=False)
+            return ",".join(items)
         return str(value.absolute() if isinstance(value, Path) else value)
 
     own = sorted(ctx.params.keys() & _arguments(operation))

@@ -12,6 +12,7 @@ import click
 
 from runbook.cli.backup import backup_option, identity_option
 from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, showing_progress
+from runbook.cli.path_types import ANY_PATH, SIGNING_KEY
 from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
 
 _UNITS = {"k": 10**3, "m": 10**6, "g": 10**9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}
 _SMALLEST_PART = 10**5
-_ANY = click.Path(path_type=Path)
 signers_option = click.option(
     "--signers", type=FILE, help="Require a signature by a key in this allowed signers file of ssh-keygen."
 )
@@ -77,12 +77,18 @@ def bundle() -> None:
 @click.option("--to", "path", type=FILE, required=True, help="The archive to write.")
 @backup_option
 @identity_option
-@click.option("--since", type=_ANY, metavar="OLD", help="Leave out the files of this earlier bundle.")
+@click.option("--since", type=ANY_PATH, metavar="OLD", help="Leave out the files of this earlier bundle.")
 @click.option("--part-size", metavar="SIZE", callback=_part_size, help="Write parts of at most this size, such as 4GB.")
 @click.option("--wheels", type=DIRECTORY, help="Take these wheels, instead of downloading the locked ones.")
 @click.option("--no-wheels", is_flag=True, help="Leave out the runbook itself.")
 @click.option("--no-repository", is_flag=True, help="Leave out yum's metadata, which a rollout does not need.")
-@click.option("--sign", "key", metavar="KEY", help="The private SSH key that signs.  [default: that of the settings]")
+@click.option(
+    "--sign",
+    "key",
+    type=SIGNING_KEY,
+    metavar="KEY",
+    help="The private SSH key that signs.  [default: that of the settings]",
+)
 @json_option
 def bundle_make(
     backups: Path,
@@ -134,8 +140,10 @@ def bundle_make(
 
 
 @bundle.command("verify")
-@click.argument("path", metavar="BUNDLE", type=_ANY)
-@click.option("--with", "earlier", type=_ANY, metavar="OLD", multiple=True, help="A bundle that `--since` built on.")
+@click.argument("path", metavar="BUNDLE", type=ANY_PATH)
+@click.option(
+    "--with", "earlier", type=ANY_PATH, metavar="OLD", multiple=True, help="A bundle that `--since` built on."
+)
 @signers_option
 @json_option
 @click.pass_context
@@ -167,7 +175,7 @@ def bundle_verify(
 
 
 @bundle.command("unpack")
-@click.argument("source", type=_ANY)
+@click.argument("source", type=ANY_PATH)
 @click.option("--to", "target", type=DIRECTORY, required=True, help="The directory to write.")
 @backup_option
 @identity_option

@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from runbook.cli import path_types
 from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
 
@@ -24,6 +25,7 @@ NOTEBOOK_OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "
 
 ssh_config_option = click.option(
     "--ssh-config",
+    type=path_types.PATH_TEXT,
     metavar="FILE",
     default="~/.ssh/config",
     show_default=True,
@@ -140,8 +142,7 @@ def cut_off(text: str) -> datetime:
     return point_in_time(text)
 
 
-DIRECTORY = click.Path(path_type=Path, file_okay=False)
-FILE = click.Path(path_type=Path, dir_okay=False)
+DIRECTORY, FILE = path_types.DIRECTORY, path_types.FILE
 site_argument = click.argument("site", type=FILE)
 cell_timeout_option = click.option(
     "--cell-timeout",

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table
+from runbook.cli.path_types import ANY_PATH
 
 if TYPE_CHECKING:
     from runbook.export.report.result import ExportReport
     from runbook.export.run import Target
 
-_sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True, type=click.Path(path_type=Path))
+_sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True, type=ANY_PATH)
 _identities = click.option(
     "--identity", "identities", type=FILE, multiple=True, help="Private key that decrypts the backup."
 )

@@ -15,9 +15,10 @@ from runbook.cli import completion
 from runbook.cli.backup import saving_options, texts_of
 from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, echo, mode_option, print_table
 from runbook.cli.operate import parameters_option, validated_parameters
+from runbook.cli.path_types import ANY_PATH, PATH_TEXT, PathText
 from runbook.cli.running import given_options
 from runbook.errors import RunbookError, install_hint
-from runbook.paths import upwards
+from runbook.paths import STORE_HINT, upwards
 from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:
@@ -32,15 +33,18 @@ OF_ROLLOUTS = ("chapters", "from", "to", "active_checks", "cell_timeout", "noteb
 """The options that are passed on to the rollout of each site."""
 
 
+_RECORD_STORE = PathText(other=r"[\w+.:-]+://[^$]*", hint="name a directory or s3://BUCKET/PREFIX, without variables")
 outputs_option = click.option("--outputs", type=DIRECTORY, help="Directory for the records.  [default: outputs]")
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object.")
 tls_options = combined(
-    click.option("--tls-ca", metavar="FILE", help="The CA that signed the certificates of scheduler and workers."),
-    click.option("--tls-cert", metavar="FILE", help="The certificate of this machine."),
-    click.option("--tls-key", metavar="FILE", help="Its private key."),
+    click.option(
+        "--tls-ca", type=PATH_TEXT, metavar="FILE", help="The CA that signed the certificates of scheduler and workers."
+    ),
+    click.option("--tls-cert", type=PATH_TEXT, metavar="FILE", help="The certificate of this machine."),
+    click.option("--tls-key", type=PATH_TEXT, metavar="FILE", help="Its private key."),
 )
 site_options = combined(
-    click.argument("sites", nargs=-1, type=click.Path(path_type=Path)),
+    click.argument("sites", nargs=-1, type=ANY_PATH),
     click.option(
         "--waves",
         metavar="LIST",
@@ -81,8 +85,15 @@ site_options = combined(
     json_option,
 )
 record_options = combined(
-    click.option("--store", metavar="URL", help="The directory or s3://BUCKET/PREFIX to which workers send records."),
-    click.option("--notebooks", metavar="DIRECTORY", help="Directory of the notebooks.  [default: notebooks]"),
+    click.option(
+        "--store",
+        type=_RECORD_STORE,
+        metavar="URL",
+        help="The directory or s3://BUCKET/PREFIX to which workers send records.",
+    ),
+    click.option(
+        "--notebooks", type=PATH_TEXT, metavar="DIRECTORY", help="Directory of the notebooks.  [default: notebooks]"
+    ),
     cell_timeout_option,
 )
 chapter_options = combined(
@@ -179,7 +190,13 @@ def fleet_operate(ctx: click.Context, /, name: str | None, parameters: dict[str,
 
 
 @fleet.command("backup")
-@click.option("--directory", "--to", metavar="DIR", help="Save each site to DIR/SITE, on the machine that runs it.")
+@click.option(
+    "--directory",
+    "--to",
+    type=PathText(hint=STORE_HINT),
+    metavar="DIR",
+    help="Save each site to DIR/SITE, on the machine that runs it.",
+)
 @saving_options
 @site_options
 @record_options
@@ -214,7 +231,7 @@ def _run(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)
     access = {name: given[name] for name in ACCESS if name in given}
     if "://" not in access.get("store", "://"):  # a worker has another working directory
-        access["store"] = os.path.abspath(access["store"])
+        access["store"] = os.path.abspath(os.path.expanduser(access["store"]))
     skip = given.get("skip", ())
     if "resume" in given:
         if fixed := _spelled(ctx, [name for name in given if name not in RESUMING]):

@@ -12,6 +12,7 @@ import click
 
 from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, json_option, print_json, record_path
+from runbook.cli.path_types import SIGNING_KEY
 from runbook.cli.reading import READING
 
 if TYPE_CHECKING:
@@ -129,7 +130,12 @@ def _audit(site: Path, outputs: Path) -> AnchorAudit:
 @record.command("sign")
 @click.argument("directory", metavar="RECORD", type=record_path, shell_complete=completion.records)
 @click.option(
-    "--sign", "--key", "key", metavar="KEY", help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]"
+    "--sign",
+    "--key",
+    "key",
+    type=SIGNING_KEY,
+    metavar="KEY",
+    help="A key file, agent, or agent:FINGERPRINT.  [default: as in settings]",
 )
 def record_sign(directory: Path, key: str | None) -> None:
     """Add a signature to the closed record RECORD."""

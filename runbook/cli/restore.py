@@ -16,8 +16,9 @@ from runbook.cli.backup import (
     signers_option,
     without_option,
 )
-from runbook.cli.common import DIRECTORY, mode_option, site_argument
+from runbook.cli.common import mode_option, site_argument
 from runbook.cli.gates import gate_options
+from runbook.cli.path_types import STORE
 from runbook.cli.running import record_options
 
 
@@ -46,7 +47,7 @@ from runbook.cli.running import record_options
     metavar="NAME",
     help="Restore beside the live data: the selected tables into this new database, or the data to this new path.",
 )
-@click.option("--save-to", type=DIRECTORY, help="Where what is overwritten is saved first.  [default: as --directory]")
+@click.option("--save-to", type=STORE, help="Where what is overwritten is saved first.  [default: as --directory]")
 @mode_option(
     "plan shows what would be replaced; apply does it; verify reports differences as drift.", "apply", "verify"
 )

@@ -16,6 +16,7 @@ from click.core import ParameterSource
 from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, combined, echo, record_to_follow
 from runbook.cli.gates import with_plan
+from runbook.cli.path_types import SIGNING_KEY
 
 if TYPE_CHECKING:
     from runbook.rollout.run import Finished
@@ -57,6 +58,7 @@ _RECORD_OPTIONS = (
     cell_timeout_option,
     click.option(
         "--sign",
+        type=SIGNING_KEY,
         metavar="KEY",
         help="Sign the record: an Ed25519 key file, agent, or agent:FINGERPRINT.  [default: signing.key of the "
         "settings]",

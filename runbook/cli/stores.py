@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from runbook.cli.path_types import STORE_OR_SITE
 from runbook.errors import BackupError, ParameterError
 
 if TYPE_CHECKING:
@@ -31,10 +32,9 @@ def _directory(ctx: click.Context, _: click.Parameter, path: Path | None) -> Pat
     return site.backups.store
 
 
-_PATH = click.Path(path_type=Path)
-store_argument = click.argument("directory", metavar="DIR|SITE", type=_PATH, callback=_directory)
+store_argument = click.argument("directory", metavar="DIR|SITE", type=STORE_OR_SITE, callback=_directory)
 optional_store_argument = click.argument(
-    "directory", metavar="[DIR|SITE]", type=_PATH, callback=_directory, required=False
+    "directory", metavar="[DIR|SITE]", type=STORE_OR_SITE, callback=_directory, required=False
 )
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from runbook.cli.common import DIRECTORY, FILE, flag_of, mode_option, names_option, site_argument, ssh_config_option
+from runbook.cli.path_types import PATH_TEXT
 from runbook.cli.running import given_options
 
 KNOWN_HOSTS = "~/.ssh/known_hosts"
@@ -55,7 +56,9 @@ def open(
 @names_option("--hosts", "--host", metavar="[NAME=]ADDRESS,…", help="The hosts of the cluster; may be repeated.")
 @click.option("--user", help="User for SSH.  [default: as in --ssh-config, or root]")
 @ssh_config_option
-@click.option("--known-hosts", metavar="FILE", help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]")
+@click.option(
+    "--known-hosts", type=PATH_TEXT, metavar="FILE", help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]"
+)
 @click.option(
     "--upgrade", is_flag=True, help="Only install the notebooks of this version; copies that you changed are kept."
 )

@@ -12,7 +12,7 @@ from pydantic_core import PydanticCustomError
 from runbook.errors import ParameterError, Problem
 from runbook.paths import from_notebook
 from runbook.site import HostParameters, Site
-from runbook.site.arguments import NOTEBOOK, ArgumentsT, Metavar, above_zero, named_hosts, validated
+from runbook.site.arguments import NOTEBOOK, ArgumentsT, InputFile, above_zero, named_hosts, validated
 from runbook.site.values import refusal
 
 
@@ -22,7 +22,7 @@ def _previous_file(value: object) -> str:
     return value
 
 
-PreviousFile = Annotated[str, BeforeValidator(_previous_file), Metavar("FILE")]
+PreviousFile = Annotated[InputFile, BeforeValidator(_previous_file)]
 """The name of the parameter file from before a change; `previous_site` reads it."""
 
 

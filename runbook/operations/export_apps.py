@@ -12,7 +12,7 @@ from runbook.chapter import Chapter, section
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
-from runbook.site.arguments import OperationArguments, one_of
+from runbook.site.arguments import OperationArguments, SiteDirectory, one_of
 from runbook.views.tables import Table
 from runbook.wording import first
 
@@ -30,7 +30,7 @@ class ExportApps(Chapter):
     class Arguments(OperationArguments):
         target: Annotated[run.Target, one_of(("kubernetes", "compose"), "target")] = "kubernetes"
         """kubernetes or compose."""
-        to: str = ""
+        to: SiteDirectory = ""
         """The directory, relative to the parameter file. Without it, `export` in the record."""
 
     arguments: Arguments

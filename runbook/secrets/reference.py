@@ -14,7 +14,7 @@ from pydantic import GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from runbook.errors import SecretError, install_hint
-from runbook.paths import NotText, decode, open_regular
+from runbook.paths import NotLocal, NotText, decode, local_path, open_regular
 from runbook.secrets.redaction import SHORTEST, Secret, register
 
 LONGEST = 65536
@@ -100,8 +100,12 @@ class SecretReference(str):
         directory = getattr(info.context, "directory", None)
         try:
             reference = cls(value if isinstance(value, str) else "")
-            return reference if directory is None else reference.within(directory)
-        except SecretError as error:
+            if directory is None or reference.kind != "file":
+                return reference
+            absolute = reference.within(directory)
+            local_path(reference.target, directory, is_input=True)
+            return absolute
+        except (SecretError, NotLocal) as error:
             reason = {"message": error.message, "hint": error.hint}
             raise PydanticCustomError("refused", "{message}", reason) from None
 

@@ -23,12 +23,13 @@ from typing import Annotated, TypeVar
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, PlainValidator, ValidationError, ValidationInfo
 
 from runbook.errors import ParameterError
+from runbook.paths import STORE_HINT
 from runbook.site.errors import record_errors
 from runbook.site.roles import Role
 from runbook.site.schema import BackupParameters, HostParameters, Parameters
 from runbook.site.site import Site
 from runbook.site.source import ParameterFile
-from runbook.site.values import refusal, shortened
+from runbook.site.values import checked_path, is_public_key, refusal, shortened
 
 NOTEBOOK = Path("notebook")
 """The file name shown in a `Problem` with a notebook's parameters."""
@@ -114,6 +115,32 @@ def backup_defaults(info: ValidationInfo) -> BackupParameters:
     return BackupParameters()
 
 
+def _input_file(text: str) -> str:
+    if text:
+        checked_path(text, is_input=True)
+    return text
+
+
+def _key_files(names: tuple[str, ...]) -> tuple[str, ...]:
+    for name in names:
+        if not is_public_key(name):
+            _input_file(name)
+    return names
+
+
+def _site_directory(text: str, info: ValidationInfo) -> str:
+    site = getattr(info.context, "site", None)
+    if text:
+        checked_path(text, site.file.parent if site else Path())
+    return text
+
+
+def _store_directory(text: str) -> str:
+    if text:
+        checked_path(text, hint=STORE_HINT)
+    return text
+
+
 def _store(text: str, info: ValidationInfo) -> str:
     return text or str(backup_defaults(info).store or "")
 
@@ -177,7 +204,15 @@ SlaveNames = Annotated[tuple[HostParameters, ...], hosts_with("mesos_slave", "sl
 """Likewise, hosts with the role mesos_slave."""
 Names = Annotated[tuple[str, ...], PlainValidator(names_in), Metavar("NAMES")]
 """Any names: a list, or separated by commas."""
-OptionalStore = Annotated[str, AfterValidator(_store), Metavar("DIR")]
+InputFile = Annotated[str, AfterValidator(_input_file), Metavar("FILE")]
+"""A file on this machine, as it was written; it may be empty."""
+KeyFiles = Annotated[Names, AfterValidator(_key_files)]
+"""Files on this machine, or public keys."""
+SiteDirectory = Annotated[str, AfterValidator(_site_directory), Metavar("DIR")]
+"""A directory on this machine, relative to the parameter file; it may be empty."""
+StoreDirectory = Annotated[str, AfterValidator(_store_directory), Metavar("DIR")]
+"""A directory for backups on this machine; it may be empty."""
+OptionalStore = Annotated[StoreDirectory, AfterValidator(_store)]
 """The directory of the backups: by default `backups.store` of the site, and empty without that."""
 RequiredStore = Annotated[OptionalStore, AfterValidator(_required_store)]
 """Likewise, and refused if it is empty."""

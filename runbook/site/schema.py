@@ -59,6 +59,7 @@ from runbook.site.values import (
     SettingName,
     Sha256,
     Slug,
+    StorePath,
     Switch,
     SystemUser,
     User,
@@ -555,7 +556,7 @@ class KeepParameters(Parameters):
 class BackupParameters(Parameters):
     """The defaults of `runbook backup`, `runbook restore` and the daily check. Options of a command take precedence."""
 
-    store: LocalPath | None = None  # the directory of the backups on this machine
+    store: StorePath | None = None  # the directory of the backups on this machine
     recipients: tuple[Recipient, ...] = ()  # the public keys of age or SSH that encrypt them, or files with such keys
     identity: KeyFile | None = None  # the file with a private key that decrypts them, for proofs and restores
     data: tuple[AppId, ...] = ()  # the apps whose data directories are saved too

@@ -19,6 +19,7 @@ from typing import Annotated
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, WrapValidator
 from pydantic_core import PydanticCustomError
 
+from runbook.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path
 from runbook.site.characters import lookalike
 
 LONGEST_PATH, LONGEST_NAME = 4000, 255
@@ -108,13 +109,26 @@ def _lasting_path(text: str) -> str:
     return text
 
 
-def _local_path(path: Path, info: ValidationInfo) -> Path:
-    if not path.name:
-        raise refusal("not the path of a file", "write a path, absolute or relative to this file")
+def checked_path(text: str, base: Path = Path(), *, is_input: bool = False, hint: str = LOCAL_HINT) -> Path:
+    """In a validator: return `runbook.paths.local_path`, or raise a `refusal`."""
     try:
-        return Path(os.path.abspath(getattr(info.context, "directory", Path()) / path.expanduser()))
-    except RuntimeError:
-        raise refusal(f"no user {path.parts[0][1:]} on this machine", "write the full path instead of ~") from None
+        return local_path(text, base, is_input=is_input, hint=hint)
+    except NotLocal as error:
+        raise refusal(error.message, error.hint) from None
+
+
+def _local_path(value: object, info: ValidationInfo, *, is_input: bool = True, hint: str = LOCAL_HINT) -> object:
+    """Validate the text as it is written: a Path has lost its `./` and `//`."""
+    if not isinstance(value, str | Path):
+        return value
+    if not Path(value).name:
+        raise refusal("not the path of a file", "write a path, absolute or relative to this file")
+    base = getattr(info.context, "directory", Path())
+    return Path(os.path.abspath(checked_path(str(value), base, is_input=is_input, hint=hint)))
+
+
+def _store_path(value: object, info: ValidationInfo) -> object:
+    return _local_path(value, info, is_input=False, hint=STORE_HINT)
 
 
 def _no_private_key(value: object) -> object:
@@ -124,10 +138,15 @@ def _no_private_key(value: object) -> object:
     return value
 
 
+def is_public_key(text: str) -> bool:
+    """Return whether a recipient is a key of age or SSH, and not the path of a file."""
+    return re.fullmatch(r"age1\w+|ssh-\S+ .+", text) is not None
+
+
 def _recipient(text: str, info: ValidationInfo) -> str:
-    if re.fullmatch(r"age1\w+|ssh-\S+ .+", text):
+    if is_public_key(text):
         return text
-    return str(_local_path(Path(text), info))
+    return str(_local_path(text, info))
 
 
 def _keep_count(number: int) -> int:
@@ -252,8 +271,11 @@ HostPath = Annotated[str, AfterValidator(_host_path)]
 LastingPath = Annotated[str, AfterValidator(_host_path), AfterValidator(_lasting_path)]
 """The path of a directory on a host whose content must persist: not below /tmp."""
 
-LocalPath = Annotated[Path, AfterValidator(_local_path)]
+LocalPath = Annotated[Path, BeforeValidator(_local_path)]
 """An absolute path on this machine. In a parameter file it may be relative to that file, or begin with `~`."""
+
+StorePath = Annotated[Path, BeforeValidator(_store_path)]
+"""Likewise, the directory of the backups."""
 
 KeyFile = Annotated[LocalPath, BeforeValidator(_no_private_key)]
 """The path of a private key. The key itself is refused, because parameters are copied to every record."""

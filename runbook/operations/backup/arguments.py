@@ -21,8 +21,9 @@ from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site
 from runbook.site.arguments import (
     NOTEBOOK,
+    InputFile,
+    KeyFiles,
     Metavar,
-    Names,
     OperationArguments,
     RequiredStore,
     backup_defaults,
@@ -86,9 +87,9 @@ class BackupSource(OperationArguments):
     """The directory of the backups; by default, `backups.store` of the site."""
     backup: str = "last"
     """The beginning of a backup's name, or `last`: the newest one in which the wanted parts are whole."""
-    identities: Annotated[Names, AfterValidator(_identities)] = ()
+    identities: Annotated[KeyFiles, AfterValidator(_identities)] = ()
     """Files with private keys, one of which decrypts the backup; by default, `backups.identity` of the site."""
-    signers: Annotated[str, Metavar("FILE")] = ""
+    signers: InputFile = ""
     """An allowed signers file of ssh-keygen. With it, a backup is refused unless one of these keys signed it."""
     of_site: str = ""
     """The name of the site that was backed up, if it is not that of this one."""

@@ -27,7 +27,7 @@ from runbook.operations.backup.undo import NothingToUndo, Undo, interrupted
 from runbook.operations.operation import Operation
 from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.modes import Mode
-from runbook.site.arguments import HostNames, Metavar, Names
+from runbook.site.arguments import HostNames, Metavar, Names, StoreDirectory
 from runbook.store import Backup, Store
 from runbook.store.choosing import last
 from runbook.store.manifest import CLOCK_SKEW
@@ -59,7 +59,7 @@ class Restore(Operation):
         """The hosts whose configuration is restored."""
         data: AppIds = ()
         """The apps whose data directories are restored."""
-        save_to: Annotated[str, Metavar("DIR")] = ""
+        save_to: StoreDirectory = ""
         """The directory in which what is overwritten is saved first; by default, that of the backup."""
         databases: Names = ()
         """The databases of MySQL that are restored."""

@@ -28,7 +28,7 @@ from runbook.remote.results import StepResult
 from runbook.secrets import mask
 from runbook.services.marathon.apps import app_id
 from runbook.site import Site
-from runbook.site.arguments import Names, OperationArguments, RequiredStore
+from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.choosing import last
@@ -111,7 +111,7 @@ class BackUp(Operation):
     class Arguments(OperationArguments):
         directory: RequiredStore = ""
         """The directory of the backups; by default, `backups.store` of the site. It is created if it is missing."""
-        recipients: Names = ()
+        recipients: KeyFiles = ()
         """The public keys of age or SSH to which the backup is encrypted, or files with such keys.
 
         By default, `backups.recipients` of the site.
