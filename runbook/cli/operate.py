@@ -49,9 +49,21 @@ def _value(name: str, text: str, default: object) -> Any:
         return text
     try:
         value = YAML(typ="safe").load(text)
-    except YAMLError as error:
+    except (YAMLError, ValueError) as error:
         raise click.BadParameter(f"{name}: not a value in YAML: {text!r}", param_hint="'-p'") from error
+    if isinstance(value, list | dict):
+        _refuse_cut_values(name, text)
     return text if isinstance(value, date) else value  # a notebook gets times as texts
+
+
+def _refuse_cut_values(name: str, text: str) -> None:
+    from runbook.errors import COMMAND_LINE, ParameterError
+    from runbook.site import yaml_commas, yaml_source
+
+    file, _ = yaml_source.parse_apps(text, COMMAND_LINE)
+    for problem in file.problems:
+        if problem.message == yaml_commas.CUT:
+            raise ParameterError.of(COMMAND_LINE, f"-p {name}: {problem.field}", problem.message, problem.hint)
 
 
 def validated_parameters(name: str, site_file: Path | None, notebooks: Path, texts: dict[str, str]) -> dict[str, Any]:

@@ -222,11 +222,31 @@ def _declarations(
 
 
 @rule()
+def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """Elsewhere, a key without a value means the same as no key, or an empty section."""
+    if not file.omitted:
+        return
+    sections = {location for _, location, _, _ in _declarations(site, file)}
+    for place in file.omitted:
+        match place:
+            case ("zookeeper", "lock_path"):
+                hint = "write a path, or null to disable the lock"
+            case ("hosts", _, "ssh", str(name)) if getattr(site.ssh, name, None) is not None:
+                hint = f"write a value, or null if this host must not use ssh.{name}"
+            case _ if any(place[:length] in sections for length in range(len(place))):
+                hint = "write a value: true turns a switch on, and null removes the setting from the hosts"
+            case _:
+                continue
+        if not file.is_refused(place):
+            yield place, "the key has no value", hint
+
+
+@rule()
 def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     for role, location, settings, inherited in _declarations(site, file):
         for name, value in settings.items():
             place = (*location, name)
-            if file.is_refused(place):
+            if file.is_refused(place) or place in file.omitted:
                 continue
             written = file.written.get(place, value)
             if refusal := why_refused(role, name, value) or _conflict(site, role, name, value):

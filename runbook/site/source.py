@@ -28,7 +28,7 @@ class ParameterFile:
 
     `refused` contains the locations of values that cannot be used; in `data` these values may be None. `written`
     has numbers and booleans as the file spells them. With `any_key`, keys may have invisible characters, such as a
-    tab: the caller checks them.
+    tab: the caller checks them. `omitted` has the keys without a value, which are None like a written `null`.
     """
 
     path: Path
@@ -38,6 +38,7 @@ class ParameterFile:
     refused: set[Location] = field(default_factory=set)
     written: dict[Location, str] = field(default_factory=dict)
     any_key: bool = False
+    omitted: set[Location] = field(default_factory=set)
 
     @property
     def directory(self) -> Path:

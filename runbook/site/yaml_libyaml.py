@@ -83,7 +83,7 @@ class _Composer:
         if isinstance(event, yaml.ScalarEvent):
             style = event.style or ""
             kind = _scalar_kind(event.value, style, in_brackets)
-            return self._anchored(ScalarNode(kind, event.value, line, event.anchor, style))
+            return self._anchored(ScalarNode(kind, event.value, line, event.anchor, style, event.end_mark.index))
         if isinstance(event, yaml.SequenceStartEvent):
             node = self._anchored(SequenceNode("seq", [], line, event.anchor, bool(event.flow_style)))
             node.value += self._children(depth + 1, bool(event.flow_style))

@@ -27,9 +27,13 @@ class YamlNode:
 
 @dataclass(slots=True, eq=False)
 class ScalarNode(YamlNode):
-    """`value` is a text. `style` is the quote or the indicator of a block, and empty for a plain scalar."""
+    """`value` is a text. `style` is the quote or the indicator of a block, and empty for a plain scalar.
+
+    `end` is the position in the document after its last character.
+    """
 
     style: str
+    end: int = 0
 
 
 @dataclass(slots=True, eq=False)

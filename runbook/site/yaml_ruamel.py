@@ -63,7 +63,7 @@ def _converted(node: nodes.Node, done: dict[int, YamlNode]) -> YamlNode:
         return done[id(node)]
     kind, line = str(node.tag).removeprefix("tag:yaml.org,2002:"), node.start_mark.line + 1
     if isinstance(node, nodes.ScalarNode):
-        done[id(node)] = ScalarNode(kind, node.value, line, node.anchor, node.style or "")
+        done[id(node)] = ScalarNode(kind, node.value, line, node.anchor, node.style or "", node.end_mark.index)
     elif isinstance(node, nodes.SequenceNode):
         done[id(node)] = sequence = SequenceNode(kind, [], line, node.anchor, bool(node.flow_style))
         sequence.value += (_converted(item, done) for item in node.value)

@@ -1,17 +1,18 @@
 """Read a file as YAML 1.2, with the line of every value.
 
 Anything that two people or two programs could read differently is refused: duplicate keys, tags, numbers that are not
-decimal, invisible characters, and characters that only look like the punctuation of YAML. Aliases and merge keys are
-expanded.
+decimal, values that a comma cuts, invisible characters, and characters that only look like the punctuation of YAML.
+Aliases and merge keys are expanded.
 """
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
 from runbook.errors import ParameterError
-from runbook.site import characters, yaml_libyaml
+from runbook.site import characters, yaml_commas, yaml_libyaml
 from runbook.site.limits import DEEPEST, LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_ALIASED, MOST_YAML_VALUES, SMALLEST
 from runbook.site.source import Location, ParameterFile, as_location, read_text, unreadable
 from runbook.site.yaml_nodes import MappingNode, ScalarNode, SequenceNode, YamlNode, too_deep
@@ -50,7 +51,7 @@ def parse(text: str, path: Path, *, may_be_empty: bool = False) -> ParameterFile
     if not isinstance(root, MappingNode) or root.kind != "map":
         raise _not_a_mapping(text, path, root.line)
     root.value = [(key, value) for key, value in root.value if not _is_template(key, value)]
-    file.data = _Builder(file, apps=("apps",)).value(root, ())
+    file.data = _Builder(file, text, apps=("apps",)).value(root, ())
     return file
 
 
@@ -58,7 +59,7 @@ def parse_apps(text: str, path: Path, *, any_key: bool = False) -> tuple[Paramet
     """Return the lines and problems of a YAML file with apps, and its data, of any type. Raises ParameterError."""
     root = _compose(text, path)
     file = ParameterFile(path, any_key=any_key)
-    return file, None if root is None else _Builder(file, apps=()).value(root, ())
+    return file, None if root is None else _Builder(file, text, apps=()).value(root, ())
 
 
 def _is_template(key: YamlNode, value: YamlNode) -> bool:
@@ -97,8 +98,10 @@ class _Builder:
     Texts below the location `apps` may have several lines; app_fields.py checks their characters.
     """
 
-    def __init__(self, file: ParameterFile, apps: Location) -> None:
+    def __init__(self, file: ParameterFile, document: str, apps: Location) -> None:
         self._file, self._apps = file, apps
+        self._document = document
+        self._cut: set[YamlNode] = set()
         self._built: set[int] = set()
         self._aliased_values = self._aliased_text = 0
 
@@ -107,9 +110,16 @@ class _Builder:
         self._file.lines.setdefault(location, node.line)
         self._count(node, len(location))
         kind = node.kind
+        if node in self._cut:
+            hint = "put the whole value in quotes; if the rest is a key, write `: ` and its value after it"
+            return self._file.refuse(location, yaml_commas.CUT, hint)
         if isinstance(node, MappingNode) and kind == "map":
             return self._mapping(node, location)
         if isinstance(node, SequenceNode) and kind == "seq":
+            for position in yaml_commas.cut_items(node, self._document):
+                hint = "put the whole value in quotes; if the rest is another item, write a blank after the comma"
+                self._file.lines[*location, position] = node.value[position].line
+                self._file.refuse((*location, position), yaml_commas.CUT, hint)
             items = enumerate(node.value)
             return [self.value(item, (*location, place), in_brackets=node.in_brackets) for place, item in items]
         if isinstance(node, ScalarNode) and kind in _TEXTS:
@@ -149,6 +159,11 @@ class _Builder:
             self._file.lines[place] = line
             if _is_plain(key_node) and (character := _misread(key) or characters.lookalike(key, of=":,")):
                 self._refuse_lookalike(place, character)
+            elif yaml_commas.is_lone(key_node, value_node, self._document) and re.search("[:=]", key):
+                self._refuse_joined(location, key, line)
+                continue
+            if yaml_commas.is_omitted(value_node):
+                self._file.omitted.add(place)
             data[key] = self.value(value_node, place)
         return data
 
@@ -157,7 +172,9 @@ class _Builder:
 
         Its own keys take precedence, then those of the earlier mapping (yaml.org/type/merge.html).
         """
-        entries = [(key, value) for key, value in node.value if key.kind != "merge"]
+        remainders = yaml_commas.remainders(node, self._document)
+        self._cut.update(remainders.values())
+        entries = [(key, value) for key, value in node.value if key.kind != "merge" and key not in remainders]
         taken = {key.value for key, _ in entries if _is_text(key)}
         for key, merged in ((key, value) for key, value in node.value if key.kind == "merge"):
             for other in merged.value if isinstance(merged, SequenceNode) else [merged]:
@@ -186,6 +203,12 @@ class _Builder:
             if character := _misread(text) or comma:
                 self._refuse_lookalike(location, character)
         return text
+
+    def _refuse_joined(self, location: Location, entry: str, line: int) -> None:
+        """Refuse `{a:b}` or `{a=b}` under the name `a`: the rest may be a secret."""
+        place = (*location, re.split("[:=]", entry)[0])
+        self._file.lines[place] = line
+        self._file.refuse(place, "YAML reads key and value as one key", "write a colon and a blank between them")
 
     def _refuse_lookalike(self, location: Location, character: str) -> None:
         message, hint = characters.describe_lookalike(character)

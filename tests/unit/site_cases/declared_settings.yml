@@ -47,7 +47,7 @@ docker:
     no-new-privileges: true
     live-restore: on
     log-opts: {max-file: 3}
-    insecure-registries:
+    insecure-registries: null
 
 #| declared_settings.yml:6: hosts[0].zookeeper.flags: unknown parameter
 #|   hint: did you mean settings?
