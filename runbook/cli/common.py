@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -78,16 +78,7 @@ def showing_progress() -> Iterator[None]:
             unsubscribe()
 
 
-UNITS = {"m": "minutes", "h": "hours", "d": "days", "w": "weeks", "min": "minutes", "mo": "months", "y": "years"}
-_AGE = re.compile(r"([0-9]{1,9}) ?([A-Za-z]+)")
-_LENGTHS = {
-    "minutes": timedelta(minutes=1),
-    "hours": timedelta(hours=1),
-    "days": timedelta(days=1),
-    "weeks": timedelta(weeks=1),
-    "months": timedelta(days=31),  # the longest month and year, so that `--keep` never keeps less than was meant
-    "years": timedelta(days=366),
-}
+_MINUTES_OR_MONTHS = re.compile(r"([0-9]{1,9}) ?[mM]")
 
 
 def record_path(reference: str, outputs: Path | None = None) -> Path:
@@ -120,24 +111,26 @@ def record_to_follow(reference: str, outputs: Path | None = None) -> Path:
 def point_in_time(text: str) -> datetime:
     """Parse a date, a date with a time (UTC by default), or an age such as `90d`. Raises BadParameter.
 
-    An age has one of the `UNITS`, or its name: `3 months`. `m` means minutes, which a note on standard error states.
+    `m` means minutes, which a note on standard error states.
     """
+    from runbook.site.times import NotATime, read_time
+
+    if age := _MINUTES_OR_MONTHS.fullmatch(text):
+        click.echo(f"{text} is read as {age[1]} minutes; for months, write {age[1]}mo", err=True)
+        text = f"{age[1]}min"
     try:
-        if age := _AGE.fullmatch(text):
-            unit = age[2].lower()
-            if unit == "m":
-                click.echo(f"{text} is read as {age[1]} minutes; for months, write {age[1]}mo", err=True)
-            return datetime.now(UTC) - int(age[1]) * _LENGTHS[UNITS.get(unit) or f"{unit.removesuffix('s')}s"]
-        time = datetime.fromisoformat(text)
-    except (KeyError, ValueError, OverflowError) as error:
+        moment, _ = read_time(text, datetime.now(UTC), UTC)
+    except NotATime as error:
+        if error.hint:
+            raise click.BadParameter(f"{error.message}\n  hint: {error.hint}") from error
         message = f"{text!r} is neither a date, such as 2026-11-30, nor an age, such as 90d or 12h"
         raise click.BadParameter(message) from error
-    return time if time.tzinfo else time.replace(tzinfo=UTC)
+    return moment
 
 
 def cut_off(text: str) -> datetime:
     """Like `point_in_time`, for a command that deletes: `3m` is refused, because it may mean minutes or months."""
-    if (age := _AGE.fullmatch(text)) and age[2].lower() == "m":
+    if age := _MINUTES_OR_MONTHS.fullmatch(text):
         raise click.BadParameter(f"{text!r} is ambiguous: write {age[1]}min for minutes, or {age[1]}mo for months")
     return point_in_time(text)
 

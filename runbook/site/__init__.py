@@ -7,6 +7,7 @@ rules        the rules that involve several fields
 software     packages, ZooKeeper and images from a backup or bundle
 files        images, artifacts and certificates on this machine; zookeeper_archive checks that of ZooKeeper
 values       the types of single values
+times        times and ages as people type them
 errors       pydantic's errors, converted to problems of the parameter file
 apps         all apps of a site, and their order; app_files finds them, app_fields has the types of their fields
 source       the text of a file, and its data with the line of every value; yaml_source and json_source parse it

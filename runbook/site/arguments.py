@@ -29,6 +29,7 @@ from runbook.site.roles import Role
 from runbook.site.schema import BackupParameters, HostParameters, Parameters
 from runbook.site.site import Site
 from runbook.site.source import ParameterFile
+from runbook.site.times import NotATime, read_time
 from runbook.site.values import checked_path, is_public_key, refusal, shortened
 
 NOTEBOOK = Path("notebook")
@@ -181,11 +182,11 @@ def _moment(value: object) -> datetime | None:
     if not value:
         return None
     try:
-        moment = datetime.fromisoformat(str(value))
-    except ValueError:
-        hint = "write it in UTC, for instance 2016-05-12 14:30"
-        raise refusal(f"{shortened(repr(value))} is not a time", hint) from None
-    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+        moment, _ = read_time(str(value), datetime.now(UTC), UTC)
+    except NotATime as error:
+        hint = error.hint or "write it in UTC, for instance 2016-05-12 14:30"
+        raise refusal(shortened(error.message, 200), hint) from None
+    return moment
 
 
 def _command(value: object) -> tuple[str, ...]:
@@ -219,6 +220,6 @@ RequiredStore = Annotated[OptionalStore, AfterValidator(_required_store)]
 Positive = Annotated[float, PlainValidator(above_zero)]
 NotNegative = Annotated[float, PlainValidator(_not_negative)]
 Moment = Annotated[datetime | None, PlainValidator(_moment), Metavar("TIME")]
-"""A time of ISO 8601, by default in UTC; None if it is empty."""
+"""A date with a time, or an age, by default in UTC; None if it is empty."""
 LocalCommand = Annotated[tuple[str, ...], PlainValidator(_command), Metavar("COMMAND")]
 """A command on this machine, quoted as in a shell; no words if it is empty."""

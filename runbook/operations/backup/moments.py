@@ -2,28 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 from runbook.errors import BackupError
+from runbook.site.times import NotATime, read_time
 from runbook.store import Backup, Store
 from runbook.store.layout import BACKUP_NAME, TIME
 from runbook.wording import plural
 
 _HINT = 'write it like "today 14:05", "yesterday 18:00", "2026-11-30 14:05", "14:05 UTC" or "2 hours ago"'
-_AGO = re.compile(r"(?P<count>\d{1,6}) ?(?P<unit>[a-z]+?)s?(?: ago)?")
-_UNITS = {
-    **dict.fromkeys(("min", "minute"), timedelta(minutes=1)),
-    **dict.fromkeys(("h", "hour"), timedelta(hours=1)),
-    **dict.fromkeys(("d", "day"), timedelta(days=1)),
-    **dict.fromkeys(("w", "week"), timedelta(weeks=1)),
-}
-_CALENDAR = re.compile(
-    r"(?P<day>today|yesterday|\d{4}-\d\d-\d\d)?(?:(?:^| at | |t)(?P<clock>\d\d?:\d\d(?::\d\d(?:\.\d+)?)?))?"
-    r"(?: ?(?P<zone>utc|z|[+-]\d\d(?::?\d\d)?))?"
-)
 _HOURS = 48
 """Up to this age, a backup's age is given in hours."""
 
@@ -46,41 +35,10 @@ class TypedMoment:
     @classmethod
     def parse(cls, text: str, now: datetime) -> TypedMoment:
         """Read a day, a time of today, both, or an age. A day alone is its beginning. Raises BackupError."""
-        words = " ".join(text.lower().split())
         try:
-            if (ago := _AGO.fullmatch(words)) and ago["unit"] in _UNITS:
-                return cls((now - int(ago["count"]) * _UNITS[ago["unit"]]).astimezone())
-            match = _CALENDAR.fullmatch(words)
-            if not match or not (match["day"] or match["clock"]):
-                raise BackupError(f"{text!r} is not a time", _HINT)
-            zone = _zone(match["zone"])
-            hour, _, rest = (match["clock"] or "0:00").partition(":")
-            clock = time.fromisoformat(f"{int(hour):02}:{rest}")
-            moment = datetime.combine(_day(match["day"], now.astimezone(zone).date()), clock, zone)
-            if zone is not None:
-                return cls(moment)
-            if moment.timestamp() != moment.replace(fold=1).timestamp():
-                message = f"{text!r} is ambiguous: the clocks of this machine's time zone change at that time"
-                raise BackupError(message, "add the offset from UTC, such as +01:00")
-            return cls(moment.astimezone(), is_assumed=True)
-        except (ValueError, OverflowError) as error:
-            raise BackupError(f"{text!r} is not a time: {error}", _HINT) from error
-
-
-def _zone(word: str | None) -> tzinfo | None:
-    if word is None:
-        return None
-    if word in ("utc", "z"):
-        return UTC
-    return time.fromisoformat(f"00:00{word}").tzinfo
-
-
-def _day(word: str | None, today: date) -> date:
-    if word is None or word == "today":
-        return today
-    if word == "yesterday":
-        return today - timedelta(days=1)
-    return date.fromisoformat(word)
+            return cls(*read_time(text, now, None))
+        except NotATime as error:
+            raise BackupError(error.message, error.hint or _HINT) from error
 
 
 @dataclass(frozen=True)
