@@ -141,6 +141,7 @@ def _list_rows(backups: Sequence[Backup], damaged: Mapping[str, BackupError], ta
     import pandas as pd
 
     from runbook.operations.backup.database.row_counts import row_counts
+    from runbook.operations.backup.moments import printed_end
     from runbook.site.arguments import names_in
     from runbook.views.tables import Table
 
@@ -155,7 +156,7 @@ def _list_rows(backups: Sequence[Backup], damaged: Mapping[str, BackupError], ta
         return
     rows = []
     for item in listed:
-        ended = f"{item.manifest.finished.astimezone():%Y-%m-%d %H:%M:%S %Z}"
+        ended = f"{printed_end(item).astimezone():%Y-%m-%d %H:%M:%S %Z}"
         cells = (f"{count:,}" if isinstance(count, int) else count for count in counts[item.id].values())
         rows.append((item.id, ended, *cells, state_of(item)))
     frame = pd.DataFrame(rows, columns=["backup", "ended", *names, "state"])

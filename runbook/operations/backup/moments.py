@@ -66,9 +66,14 @@ class EarlierBackups(Store):
         return match is None or match["time"] <= f"{self.moment.astimezone(UTC):{TIME}}"
 
 
+def printed_end(backup: Backup) -> datetime:
+    """Return the end of a backup, rounded up to the second: as `--before`, that time includes the backup."""
+    return (backup.manifest.finished + timedelta(microseconds=999_999)).replace(microsecond=0)
+
+
 def span(backup: Backup, zone: tzinfo | None = UTC) -> str:
     """Return when a backup began and ended. `--before` goes by the end, and its age by the beginning."""
-    began, ended = backup.manifest.started.astimezone(zone), backup.manifest.finished.astimezone(zone)
+    began, ended = backup.manifest.started.astimezone(zone), printed_end(backup).astimezone(zone)
     end = f"{ended:%H:%M:%S}"
     if ended.date() != began.date():
         end = f"{ended:%Y-%m-%d} {end}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import click
 import pytest
@@ -12,7 +13,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from runbook.cli.common import cut_off
 from runbook.errors import BackupError
-from runbook.operations.backup.moments import TypedMoment
+from runbook.operations.backup.moments import TypedMoment, printed_end
 from runbook.site.arguments import Moment
 
 
@@ -75,3 +76,9 @@ def test_times_with_two_readings_or_none_are_refused(read: Callable[[str], datet
 @pytest.mark.parametrize("text", ["20261130", "2026-W48-1", "2026-11-30T14", "2026-11-30_14:05", "20261130T1405"])
 def test_a_cut_off_takes_iso_8601_in_utc(text: str) -> None:
     assert cut_off(text) == datetime.fromisoformat(text).replace(tzinfo=UTC)
+
+
+@pytest.mark.parametrize("end", ["07:10:59.000001", "07:11:00"])
+def test_the_printed_end_of_a_backup_is_not_before_its_end(end: str) -> None:
+    backup = SimpleNamespace(manifest=SimpleNamespace(finished=datetime.fromisoformat(f"2026-12-31 {end}Z")))
+    assert printed_end(backup) == before("2026-12-31 08:11:00 CET")
