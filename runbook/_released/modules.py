@@ -17,8 +17,7 @@ _PACKAGES = {
     "runbook.remote.engine": "engine=run choices fetching guarding prediction step targets waves",
     "runbook.remote.gates": "gates=approval consent gate_dialog=dialog gate_request=request",
     "runbook.export.reading": (
-        "reading=common app_ports apps balancers known_secrets listening literals pods secret_words sources "
-        "survey unmatched"
+        "reading=common app_ports apps balancers known_secrets listening pods sources survey unmatched"
     ),
     "runbook.export.kubernetes": (
         "kubernetes=writer kubernetes_data=data kubernetes_network=network kubernetes_placement=placement "
@@ -65,6 +64,10 @@ def _moved() -> dict[str, str]:
 
 
 MODULES = _moved() | {
+    "runbook.export.literals": "runbook.secrets.literals",
+    "runbook.export.secret_words": "runbook.secrets.words",
+    "runbook.export.reading.literals": "runbook.secrets.literals",
+    "runbook.export.reading.secret_words": "runbook.secrets.words",
     "runbook.operations.cluster_check.baseline": "runbook.causes.baseline",
     "runbook.operations.cluster_check.thresholds": "runbook.causes.thresholds",
     "runbook.operations.status": "runbook.services.overview.status",

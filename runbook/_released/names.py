@@ -16,6 +16,8 @@ def _moved(module: str, names: str) -> dict[str, str]:
 
 
 NAMES: dict[str, dict[str, str]] = {
+    "runbook.cli.common": _moved("runbook.site.times", "UNITS"),
+    "runbook.secrets.masking": _moved("runbook.secrets.words", "names_secret"),
     "runbook.errors": {"LabError": "rehearsal.errors:LabError by .errors:LabError"},
     "runbook.lab": {
         "Lab": "rehearsal.cluster:Lab by .lab:ReleasedLab",

@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from runbook._released import released_names
 from runbook.cli import path_types
 from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
@@ -193,3 +194,6 @@ def close_dead(outputs: Path) -> None:
     searched.add(outputs.absolute())
     for directory, evidence in closing.close_dead(outputs):
         echo(f"{directory} was closed because its rollout died: {evidence}", err=True)
+
+
+released_names(__name__)

@@ -4,12 +4,15 @@ reference  `SecretReference`: what a parameter file holds. `resolve()` fetches t
 redaction  `redact`, `redact_data`: remove the registered values, in all common encodings, from any output
 masking    `mask`, `mask_data`: for everything read from a cluster, which also has secrets of other programs;
            `mask_message`: for the texts of a step, where they are recorded
+words      the names and looks of secrets, for all other modules
+literals   `spans`: where a text has secrets, for the export
+recognition  `holds_secret`, `may_hold_secret`: whether a value may stand in a parameter file
 
 Each process (a rollout, the kernels of its notebooks) has a redactor of its own, which knows a secret only after the
 process has resolved the reference itself.
 """
 
-from runbook.secrets.masking import SECRET_WORDS, mask, mask_arguments, mask_data, mask_message
+from runbook.secrets.masking import mask, mask_arguments, mask_data, mask_message
 from runbook.secrets.redaction import MASK, SHORTEST, Redactor, Secret, redact, redact_data, register
 from runbook.secrets.reference import (
     LONGEST,
@@ -21,6 +24,7 @@ from runbook.secrets.reference import (
     references,
     reveal,
 )
+from runbook.secrets.words import SECRET_WORDS
 
 __all__ = [
     "LONGEST",

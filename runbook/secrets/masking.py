@@ -1,12 +1,13 @@
 """Mask what is read from a cluster, wherever it goes: a bundle, a journal, a notebook, a terminal, a page.
 
-Programs on the hosts have secrets that are not in the parameters. Secrets are therefore found in three ways, in this
+Programs on the hosts have secrets that are not in the parameters. Secrets are therefore found in four ways, in this
 order:
 
 1. By known value (`redact`). This comes first: a pattern ends a value at a blank, and the rest would not be recognised.
 2. By structure: environments, of which only the names are kept; argument lists; pairs of a key and a value; the login
    in a URL; private keys; and JSON inside a text.
 3. By name: the value of an option, variable or field whose name contains one of `SECRET_WORDS`.
+4. By name and look, as `words` decides: `MYSQL_PW=…`, but not `SSL_KEY=/etc/key`; tokens, also in the URL of a webhook.
 
 Mask a text whole, before it is shortened or wrapped. Decide on the original: the masked text is only for display.
 """
@@ -19,30 +20,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any
 
+from runbook._released import released_names
 from runbook.secrets.redaction import MASK, redact, redact_cut, redact_data
-
-SECRET_WORDS = (
-    "pass",
-    "pwd",
-    "secret",
-    "credential",
-    "token",
-    "api_key",
-    "private_key",
-    "access_key",
-    "encryption_key",
-    "signing_key",
-    "super_digest",
+from runbook.secrets.words import (
+    BY_FORM,
+    FORM_MARKS,
+    NAME_MARKS,
+    SECRET_WORDS,
+    TOKEN,
+    WORDS,
+    is_secret_value,
+    tokens_in_urls,
 )
-"""Parts of the names of options and variables whose values are secrets. Case is ignored, and `_` is optional."""
-
-_TOKEN = r"(?!(?<=launch_)(?:tokens|token_refresh_interval)\b)token"  # two numbers among Marathon's flags
-_WORD = "|".join(SECRET_WORDS).replace("_", "[_-]?").replace("token", _TOKEN)
-
-
-def names_secret(name: str) -> bool:
-    """Return whether an option or variable with this name holds a secret."""
-    return re.search(_WORD, name, re.IGNORECASE) is not None
 
 
 def mask(text: str) -> str:
@@ -51,6 +40,13 @@ def mask(text: str) -> str:
     >>> mask("docker run -e KEY=a b --name web app --password x zk://me:pw@node1/mesos")
     'docker run -e KEY=*** --name web app --password *** zk://***@node1/mesos'
     """
+    known = mask_by_syntax(text)
+    masked = _by_look(known)
+    return known if masked == known else redact(masked)
+
+
+def mask_by_syntax(text: str) -> str:
+    """Like `mask`, without the last of its ways."""
     known = redact_cut(text)
     masked = _by_patterns(known)
     return known if masked == known else redact(masked)  # a mask and its neighbours may spell a known value
@@ -62,7 +58,7 @@ def mask_data(data: Any) -> Any:
     >>> mask_data({"env": {"A": "b"}, "args": ["--password", "x"], "labels": [{"key": "API_TOKEN", "value": "x"}]})
     {'env': {'A': '***'}, 'args': ['--password', '***'], 'labels': [{'key': 'API_TOKEN', 'value': '***'}]}
     """
-    return redact_data(_by_structure(redact_data(data)))
+    return redact_data(_data_by_look(_by_structure(redact_data(data))))
 
 
 def mask_message(text: str) -> str:
@@ -73,7 +69,7 @@ def mask_message(text: str) -> str:
     >>> mask_message("the secret mysql.password differs: serve --password x")
     'the secret mysql.password differs: serve --password ***'
     """
-    return redact(_block(_PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES))
+    return redact(_by_look(_block(_PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES)))
 
 
 def mask_arguments(text: str) -> str:
@@ -83,8 +79,8 @@ def mask_arguments(text: str) -> str:
 
 # data
 
-_SECRET_NAME = re.compile(rf"{_WORD}|\*\*\*|^(?:auth|authorization)$", re.IGNORECASE)  # a known value may be "password"
-_SECRET_OPTION = re.compile(rf"(?:-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]*", re.IGNORECASE)
+_SECRET_NAME = re.compile(rf"{WORDS}|\*\*\*|^(?:auth|authorization)$", re.IGNORECASE)  # a known value may be "password"
+_SECRET_OPTION = re.compile(rf"(?:-[\w.-]*?(?:{WORDS})|--[\w.-]*\*\*\*)[\w.*-]*", re.IGNORECASE)
 _ENVIRONMENT_NAME = re.compile(r"(?:env|environment|[\w.-]*environment_variables)", re.IGNORECASE)
 _LABELS = ("key", "name")
 
@@ -93,11 +89,17 @@ def _by_structure(data: Any) -> Any:
     if isinstance(data, str):
         return _by_patterns(data)
     if isinstance(data, Mapping):
-        label = next((data[field] for field in _LABELS if isinstance(data.get(field), str)), "")
-        return {key: _field(label if key == "value" and label else str(key), value) for key, value in data.items()}
+        return {key: _field(_name_of(key, data), value) for key, value in data.items()}
     if isinstance(data, list | tuple):
         return _like(data, _arguments(data))
     return data
+
+
+def _name_of(key: object, data: Mapping[Any, Any]) -> str:
+    """Return the name of a field; for the `value` of a pair, that of the pair."""
+    if key != "value":
+        return str(key)
+    return next((data[field] for field in _LABELS if isinstance(data.get(field), str)), "") or "value"
 
 
 def _field(name: str, value: Any) -> Any:
@@ -126,7 +128,7 @@ def _arguments(items: Sequence[Any]) -> Iterator[Any]:
 
 
 _ASSIGNMENT = re.compile(r"[\w.*-]+=")
-_WHOLE_ARGUMENT = re.compile(rf"(?:--env|-e)=[\w.*-]+=|(?=[\w.-]*?(?:{_WORD}))[\w.-]++=", re.IGNORECASE)
+_WHOLE_ARGUMENT = re.compile(rf"(?:--env|-e)=[\w.*-]+=|(?=[\w.-]*?(?:{WORDS}))[\w.-]++=", re.IGNORECASE)
 
 
 def _environment(data: Any) -> Any:
@@ -170,7 +172,7 @@ _DOCKER_OPTION = r"""(?-i: -e[A-Z][A-Z0-9_]*= | (?: -[acehlmpuvw] | -[ditP]+ | -
     | shm-size|sysctl|tmpfs|tty|ulimit|user|userns|uts|workdir
     | (?:blkio|cap|cgroup|cpu|cpus|cpuset|device|dns|health|label|log|memory|oom|publish|stop|volumes?)(?:-[a-z-]+)?
     )) (?![^\s=]) )"""
-_PROSE = f"passw|passphrase|secret|credential|{_TOKEN}|private[_-]?key"
+_PROSE = f"passw|passphrase|secret|credential|{TOKEN}|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
 _NO_VALUE = (
     r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|files?"
@@ -186,7 +188,7 @@ def _compiled(pattern: str) -> re.Pattern[str]:
 
 # Each rule has words of which a text must contain one, which is much faster to test, and a pattern. Of a match, the
 # group `value` is masked.
-_NAMES = tuple({word.replace("_", joint) for word in SECRET_WORDS for joint in ("_", "-", "")})
+_NAMES = tuple({word.replace("_", joint) for word in SECRET_WORDS for joint in ("_", "-", ".", "")})
 _Rules = tuple[tuple[tuple[str, ...], str], ...]
 _SYNTAX_RULES: _Rules = (
     # -e "NAME=a b", and the same in a printed list: '-e', 'NAME=a b'
@@ -211,12 +213,12 @@ _SYNTAX_RULES: _Rules = (
             (?!\{\s*(?:"[^"\n]*":\s*"\*\*\*",?\s*)*\}) (?P<value>\{[^\n]*?(?:"\}|(?=\n)|\Z))""",
     ),
     # a printed list of arguments: ['--password', 'x']
-    (_NAMES, rf"""['"]-(?=[\w.-]*?(?:{_WORD}))[\w.-]++['"],\s* (?!['"]--) (?P<value>{_QUOTED})"""),
+    (_NAMES, rf"""['"]-(?=[\w.-]*?(?:{WORDS}))[\w.-]++['"],\s* (?!['"]--) (?P<value>{_QUOTED})"""),
     # a printed pair, as Python, protobuf or cut JSON has it: key: "API_TOKEN" value: "x"
     (
         ("value", "variables"),
         rf"""(?: variables\s*\{{\s*name:\s*"[^"\n]*" | (?:key|name)['"]?\s*:\s*['"]
-            (?:env|(?=[\w.-]*?(?:{_WORD}))[\w.-]++)['"] ) [,\s]*+ ['"]?value['"]?\s*:\s*
+            (?:env|(?=[\w.-]*?(?:{WORDS}))[\w.-]++)['"] ) [,\s]*+ ['"]?value['"]?\s*:\s*
             (?!['"][\w.*-]+=\*\*\*['"]) (?P<value>{_QUOTED} | ['"].*)""",
     ),
     (("@",), r"""//(?P<value>[^/\s'"]+)@"""),
@@ -230,7 +232,7 @@ _SYNTAX_RULES: _Rules = (
     # "NAME=a b"
     (
         _NAMES,
-        rf"""(?P<around>['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++= (?!['"])
+        rf"""(?P<around>['"]) (?=[\w.-]*?(?:{WORDS}))[\w.-]++= (?!['"])
             (?P<value>(?:(?!(?P=around)).)+) (?=(?P=around))""",
     ),
 )
@@ -239,17 +241,17 @@ _MESSAGE_RULES: _Rules = (
     # --name x, NAME=x
     (
         _NAMES,
-        rf"""(?<![\w.*-]) (?=[\w.-]*?(?:{_WORD})) (?: --[\w.-]++[ \t]++(?=[^\s-])(?!{_NO_VALUE}) | [\w.-]++=(?!\*\*\*) )
+        rf"""(?<![\w.*-]) (?=[\w.-]*?(?:{WORDS})) (?: --[\w.-]++[ \t]++(?=[^\s-])(?!{_NO_VALUE}) | [\w.-]++=(?!\*\*\*) )
             (?P<value>{_SHELL_WORD})""",
     ),
     # "name": "x", unless that is a reference
-    (_NAMES, rf"""['"] (?!(?<=\{{.)secret['"]) (?=[\w.-]*?(?:{_WORD}))[\w.-]++['"]:[ \t]* (?P<value>{_QUOTED})"""),
+    (_NAMES, rf"""['"] (?!(?<=\{{.)secret['"]) (?=[\w.-]*?(?:{WORDS}))[\w.-]++['"]:[ \t]* (?P<value>{_QUOTED})"""),
     # a line `name: x` of a diff, with one value
-    (_NAMES, rf"""(?m:^ [-+ \t]*+ (?=[\w.-]*?(?:{_WORD}))[\w.-]++:[ \t]+ (?P<value>{_QUOTED}|\S+) \r?$)"""),
+    (_NAMES, rf"""(?m:^ [-+ \t]*+ (?=[\w.-]*?(?:{WORDS}))[\w.-]++:[ \t]+ (?P<value>{_QUOTED}|\S+) \r?$)"""),
     # `+env NAME: a b`, `-name = a b`: a line with a sign is no prose. A reference and `(another secret)` are kept.
     (
         _NAMES,
-        rf"""(?m:^) [-+][-\ \t]*+ (?:\w++[ ])? [\w.-]*?(?:{_WORD}|passw(?:or)?d|passphrase|secret[_-]?key)
+        rf"""(?m:^) [-+][-\ \t]*+ (?:\w++[ ])? [\w.-]*?(?:{WORDS}|passw(?:or)?d|passphrase|secret[_-]?key)
             (?::[ \t]|[ \t]+=)[ \t]*+ (?! \{{ | (?:\([a-z ]+\)|['"]?\*\*\*['",]*)(?m:$) ) (?P<value>[^\r\n]+)""",
     ),
 )
@@ -259,9 +261,9 @@ _RULES: _Rules = (
     (
         (*_NAMES, MASK),
         rf"""(?<![\w.*-]) (?:
-              (?=-[\w.-]*?(?:{_WORD})|--[\w.-]*\*\*\*)[\w.*-]++(?>\s|\\\n)++(?=[^\s-])  # also in the next line
-            | (?=[\w.-]*?(?:{_WORD}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
-            | (?=[\w.-]*?(?:{_WORD}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
+              (?=-[\w.-]*?(?:{WORDS})|--[\w.-]*\*\*\*)[\w.*-]++(?>\s|\\\n)++(?=[^\s-])  # also in the next line
+            | (?=[\w.-]*?(?:{WORDS}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
+            | (?=[\w.-]*?(?:{WORDS}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
             | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n|{_NO_VALUE})
             ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})""",
     ),
@@ -348,3 +350,56 @@ def _without_value(match: re.Match[str]) -> str:
     value, (begin, end) = match["value"], match.span("value")
     quote = value[0] if value[0] in "'\"" and value[-1] == value[0] and len(value) > 1 else ""
     return f"{match.string[match.start() : begin]}{quote}{MASK}{quote}{match.string[end : match.end()]}"
+
+
+# by name and look
+
+_NAME_MARK = re.compile("|".join(NAME_MARKS))
+_FORM_MARK = re.compile("|".join(FORM_MARKS))
+_PAIR = rf"""(?<![\w.-]) (?=[\w.-]*?(?:{_NAME_MARK.pattern})) (?P<name>(?P<option>--)?[\w.-]++)
+    (?: = | ['"]:[ \t]*(?=['"]) | (?(option)[ \t]++(?=[^\s-])(?!{_NO_VALUE})|(?!)) ) (?P<value>{_QUOTED}|[^\s'"]+)"""
+
+
+def _has_secret_look(name: str, value: str) -> bool:
+    """Alone, `key` names a label or a file; an option may be followed by another, or by a placeholder in capitals."""
+    if name.startswith("--") and re.fullmatch(r"[A-Z]+\W*|--.*", value):
+        return False
+    return name.lower().lstrip("-") != "key" and MASK not in value and is_secret_value(name, value)
+
+
+def _by_look(text: str) -> str:
+    if _NAME_MARK.search(text.lower()):
+        text = "".join(map(_without_secret_values, text.splitlines(keepends=True)))
+    if _FORM_MARK.search(text):
+        text = BY_FORM.sub(MASK, text)
+    kept, position = [], 0
+    for start, end in tokens_in_urls(text):
+        kept.append(text[position:start])
+        position = end
+    return MASK.join([*kept, text[position:]])
+
+
+def _without_secret_values(line: str) -> str:
+    if not _NAME_MARK.search(line.lower()):
+        return line
+    return _compiled(_PAIR).sub(_without_secret_value, line)
+
+
+def _without_secret_value(pair: re.Match[str]) -> str:
+    if _has_secret_look(pair["name"], pair["value"].strip("'\"")):
+        return _without_value(pair)
+    return pair[0]
+
+
+def _data_by_look(data: Any, name: str = "") -> Any:
+    if isinstance(data, str):
+        return MASK if _has_secret_look(name, data) else _by_look(data)
+    if isinstance(data, Mapping):
+        return {key: _data_by_look(value, _name_of(key, data)) for key, value in data.items()}
+    if isinstance(data, list | tuple):
+        options = (item if isinstance(item, str) and re.fullmatch(r"--[\w.-]+", item) else "" for item in ("", *data))
+        return _like(data, map(_data_by_look, data, options))
+    return data
+
+
+released_names(__name__)

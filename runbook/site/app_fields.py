@@ -22,6 +22,7 @@ from pydantic import JsonValue
 from runbook import secrets
 from runbook.errors import SecretError
 from runbook.secrets import SecretReference
+from runbook.secrets.words import is_certain_secret
 from runbook.site import characters
 from runbook.site.errors import NUMBER_HINT, did_you_mean, type_mismatch
 from runbook.site.schema import AppDefinition
@@ -282,8 +283,7 @@ class _Checker:
 
 # environments
 
-_SECRET_NAME = re.compile(r"(PASS(WORD|WD|PHRASE)?|PWD|SECRET|TOKEN|CREDENTIALS?|(API|ACCESS|PRIVATE)_?KEY)$", re.I)
-_NO_SECRETS = frozenset({"", "0", "1", "yes", "no", "true", "false"})
+is_secret = is_certain_secret
 
 
 def environment_violations(app: Mapping[str, Any], location: Location) -> Iterator[tuple[Location, str, str]]:
@@ -323,11 +323,6 @@ def environment_violations(app: Mapping[str, Any], location: Location) -> Iterat
                 "readable in this file"
             )
             yield place, "must be a reference to a secret, not the secret itself", hint
-
-
-def is_secret(variable: str, value: str) -> bool:
-    """Return whether the value of an environment variable is a secret, according to the variable's name."""
-    return _SECRET_NAME.search(variable) is not None and value.lower() not in _NO_SECRETS
 
 
 def _reference_error(text: JsonValue) -> SecretError | None:

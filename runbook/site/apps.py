@@ -11,6 +11,7 @@ from typing import Any
 
 from runbook import secrets
 from runbook.errors import ParameterError, Problem
+from runbook.secrets.words import is_secret_value
 from runbook.site.app_files import Declaration, Declarations, paths_of, resolved
 from runbook.site.limits import MOST_APPS
 from runbook.site.schema import AppDefinition, SiteParameters
@@ -188,7 +189,7 @@ def masked_app(app: AppDefinition) -> AppDefinition:
 def _masked_variable(name: str, value: Any) -> Any:
     if not isinstance(value, str):
         return value
-    if name.lower().rpartition("_")[2] in ("auth", "authorization"):  # too common for a rule about all texts
+    if is_secret_value(name, value):
         return secrets.MASK
     masked_line = secrets.mask(f"{name}={value}")
     return masked_line.removeprefix(f"{name}=") if masked_line.startswith(f"{name}=") else secrets.MASK

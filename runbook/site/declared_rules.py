@@ -11,8 +11,7 @@ from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Any
 
-from runbook.secrets import mask
-from runbook.site.app_fields import is_secret
+from runbook.secrets.words import is_path
 from runbook.site.declared import DaemonRole
 from runbook.site.errors import type_mismatch
 from runbook.site.values import as_switch
@@ -151,14 +150,13 @@ def _wrong_name(role: DaemonRole, name: str) -> Refusal | None:
 
 
 def _has_secret(role: DaemonRole, name: str, value: Any) -> bool:
-    if isinstance(value, Mapping):
-        return any(_has_secret(role, key, item) for key, item in value.items())
-    if isinstance(value, list):
-        return any(_has_secret(role, name, item) for item in value)
-    if value is None or (role in _MESOS and value.startswith(("file://", "/"))):  # only Mesos reads such a file
-        return False
-    text = str(value)
-    return is_secret(name, text) or name.endswith("superDigest") or mask(text) != text
+    from runbook.secrets.recognition import holds_secret  # compiles patterns that most sites do not need
+
+    if role in _MESOS and isinstance(value, str):
+        is_read_from_file = name.islower() and value.startswith(("file://", "/"))
+        if is_read_from_file or is_path(value):
+            return False
+    return holds_secret(name, value)
 
 
 def _wrong_text(role: DaemonRole, name: str, value: str) -> Refusal | None:

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from runbook.secrets.words import is_secret_value
 from runbook.steps.container_drift import variables
 
 _FIELDS = {
@@ -101,7 +102,8 @@ def create_options(inspected: Mapping[str, Any], setting: str) -> list[str] | No
             return [f"--label={name}={config['Labels'][name]}"]
         case ["log-driver"]:
             return [f"--log-driver={host['LogConfig']['Type']}"]
-        case ["log-opt", name] if not name.endswith("token"):  # a secret must not reach a command line
+        # A secret must not reach a command line.
+        case ["log-opt", name] if not is_secret_value(name, host["LogConfig"]["Config"][name]):
             return [f"--log-opt={name}={host['LogConfig']['Config'][name]}"]
         case ["ulimit"]:
             return [f"--ulimit={limit['Name']}={limit['Soft']}:{limit['Hard']}" for limit in host["Ulimits"]]

@@ -37,12 +37,12 @@ from runbook.export.model import (
     Sourced,
     VirtualAddress,
 )
-from runbook.export.reading import literals
 from runbook.export.reading.balancers import port_number
 from runbook.export.reading.known_secrets import KnownSecrets
 from runbook.export.reading.listening import PortFinder
-from runbook.export.reading.secret_words import is_secret_pair
 from runbook.export.reading.unmatched import network_policy
+from runbook.secrets import literals
+from runbook.secrets.words import is_secret_pair
 
 SECRET = Cause("secret", "A literal secret became a reference", Harm.NONE, Need.NOTHING)
 NOT_FETCHED = Cause("not-fetched", "A file is not fetched", Harm.OUTAGE)

@@ -13,12 +13,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.findings import Finding, Severity
-from runbook.secrets import SHORTEST, Place, mask, mask_data, names_of_secrets
+from runbook.secrets import SHORTEST, Place, mask_data, names_of_secrets
+from runbook.secrets.recognition import holds_secret
+from runbook.secrets.words import is_certain_secret
 from runbook.services.common.host_data import Storage, data_volumes, host_data
 from runbook.services.marathon.apps import STATE, App, docker_of, hosts_of, image_of, port_mappings_of, tied_to
 from runbook.services.marathon.temporary import is_temporary
 from runbook.services.mysql.steps import DATA
-from runbook.site.rules import is_secret
 from runbook.steps.images import familiar
 
 MYSQL = "mysql"
@@ -160,15 +161,12 @@ def _without_assigned(value: Any, assigned: range) -> Any:
 def _secrets(definition: App) -> Iterator[tuple[Place, str]]:
     """Yield each text of a definition that has a secret, with its place."""
     for name, value in (definition.get("env") or {}).items():
-        if isinstance(value, str) and (is_secret(name, value) or _shows_secret(name, value)):
+        if isinstance(value, str) and (
+            is_certain_secret(name, value) or (len(value) >= SHORTEST and holds_secret(name, value))
+        ):
             yield ("env", name), value
     others = {name: value for name, value in definition.items() if name not in ("env", "secrets")}
     yield from _masked_texts(others, mask_data(others), (), names_of_secrets(definition))
-
-
-def _shows_secret(name: str, value: str) -> bool:
-    line = f"{name}={value}"
-    return len(value) >= SHORTEST and mask(line) != line
 
 
 def _masked_texts(value: Any, masked: Any, place: Place, names: frozenset[str]) -> Iterator[tuple[Place, str]]:
@@ -261,7 +259,7 @@ def _doubts_about_its_host(app: App, slaves: Mapping[str, str]) -> Iterator[Find
 
 def _mistakes_of_mysql(app: App) -> Iterator[Finding]:
     environment = app.get("env") or {}
-    if any(isinstance(value, str) and is_secret(name, value) for name, value in environment.items()):
+    if any(isinstance(value, str) and is_certain_secret(name, value) for name, value in environment.items()):
         hint = "change the passwords; chapter 6 stores them in files owned by root"
         yield Finding("", "6.2: passwords in the definition of MySQL's app", "Marathon's API shows them", hint)
     if "MYSQL_DB" in environment and "MYSQL_DATABASE" not in environment:

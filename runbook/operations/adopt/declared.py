@@ -6,12 +6,12 @@ rollout changes a host, not even one that could not be read.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section
 from runbook.operations.adopt.survey import DaemonSurvey
+from runbook.secrets.recognition import may_hold_secret
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.zookeeper import settings as zookeeper
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings
@@ -21,8 +21,6 @@ from runbook.site.schema import SiteParameters
 
 _DESCRIBED = ("https_port", "disable_http")
 """The flags of Marathon that parameters of the same name describe, and that the runbook leaves to others."""
-_MAY_BE_SECRET = re.compile(r"""(?:key|licen[cs]e|auth|dsn)['"]?[=:]""", re.IGNORECASE)
-"""A possible secret inside a value, as in JAVA_OPTS. `adopt` leaves it out; a user may still declare it."""
 _NOTE = "found, but their values are not written: secret, computed on the host, not in force, or unknown to the runbook"
 
 
@@ -63,7 +61,7 @@ def _values(host: ClusterHost, role: DaemonRole) -> dict[str, Any]:
     found = zookeeper.declarable(host.member.config) if role == "zookeeper" else _found(host.daemon(role))
     process, values = host.process(role), {}
     for name, value in found.items():
-        if _MAY_BE_SECRET.search(str(value)):
+        if may_hold_secret(name, value):
             continue
         is_path = isinstance(value, str) and value.startswith("/")
         on_host = process.host_path(value) if process and is_path else value

@@ -6,7 +6,6 @@ is not encrypted.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
@@ -25,7 +24,7 @@ from runbook.remote.gates.request import GateRequest
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import read_stream
-from runbook.secrets import SECRET_WORDS
+from runbook.secrets.words import names_secret_file
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.docker import steps as docker
 from runbook.services.marathon import packagings
@@ -44,7 +43,6 @@ RESTORE_CONFIGURATION = "restore-configuration"
 
 _LARGEST = 4 << 20
 """Bytes up to which a file is compared and restored. Larger ones are not settings."""
-_SECRET = re.compile("|".join((*SECRET_WORDS, "key", "jaas")), re.IGNORECASE)
 _MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
 _UNITS = ("zookeeper", "mesos-master", "mesos-slave", "marathon", "docker")
 _START_BLOCKS = (DROP_IN, *(AllowUnitStart(unit).path for unit in _MESOS[1:]))
@@ -300,7 +298,7 @@ def _obstacle(path: PurePosixPath, wanted: ArchivedFile, current: Files) -> str 
 def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
     """Return whether a content is never shown. A flag's file has the bare value, which no pattern would mask."""
     is_private = any(file and not int(file.attributes["mode"], 8) & 0o004 for file in files)
-    return is_private or _SECRET.search(path.name) is not None
+    return is_private or names_secret_file(path.name)
 
 
 def _step(path: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None) -> File | Directory:

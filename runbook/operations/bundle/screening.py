@@ -12,11 +12,11 @@ from collections.abc import Iterable, Iterator, Sequence
 import yaml
 
 from runbook.errors import BackupError
-from runbook.export.reading import literals, secret_words
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.rebuilding import edited_files
 from runbook.operations.bundle.archive import Member
+from runbook.secrets import literals, words
 from runbook.steps.rpm_header import RpmHeader, header_in
 from runbook.wording import first
 
@@ -84,7 +84,7 @@ def _places(data: object, place: str = "", earlier: Sequence[str] | None = None)
         has_variables = place.rpartition(".")[2] in ("env", "labels")
         for name, value in data.items():
             inner = f"{place}.{name}".removeprefix(".")
-            if has_variables and isinstance(value, str) and secret_words.may_be_secret_pair(name, value):
+            if has_variables and isinstance(value, str) and words.may_be_secret_pair(name, value):
                 yield inner
             else:
                 yield from _places(value, inner)

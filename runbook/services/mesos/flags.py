@@ -18,7 +18,7 @@ from runbook.facts.files import FileText, FileTree
 from runbook.hashing import sha256
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import mask_arguments
-from runbook.secrets.masking import names_secret
+from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flag_source import is_variable

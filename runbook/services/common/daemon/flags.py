@@ -21,7 +21,7 @@ from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.hosts import Hosts
-from runbook.secrets.masking import names_secret
+from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.flag_source import ZK_FILE as ZK_FILE
 from runbook.services.common.daemon.flag_source import ConfiguredFlag as ConfiguredFlag

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from runbook.hashing import sha256
 from runbook.secrets import MASK, mask_arguments
-from runbook.secrets.masking import names_secret
+from runbook.secrets.words import is_secret_value, names_secret
 from runbook.services.common.daemon.start_script import UNKNOWN
 
 
@@ -15,7 +15,8 @@ def hidden(name: str, value: str) -> str:
     """Return a value on one line, or its hash if `name` is that of a secret."""
     if UNKNOWN in value:
         return UNKNOWN
-    if names_secret(name) and not re.fullmatch("secret:[0-9a-f]{64}", value):
+    is_secret = names_secret(name) or is_secret_value(name, value)
+    if is_secret and not re.fullmatch("secret:[0-9a-f]{64}", value):
         return f"secret:{sha256(value.encode())}"
     return value.replace("\n", " ")
 

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from runbook.facts import HostFacts
 from runbook.facts.files import DirectoryEntries, FileText, HostFile
-from runbook.secrets.masking import names_secret
+from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.unit_file import included
 
 _LARGEST = 65536

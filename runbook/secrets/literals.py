@@ -1,11 +1,14 @@
-"""Find the secrets that stand in definitions as plain text, by the rules of `runbook.secrets` and a few more."""
+"""Find the secrets that stand in definitions as plain text, by the rules of `masking` and a few more."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
 
-from runbook.export.reading.secret_words import (
+from runbook.secrets.masking import mask_by_syntax
+from runbook.secrets.redaction import MASK
+from runbook.secrets.words import (
+    BY_FORM,
     ENDINGS,
     NAMES_FILE,
     WORDS,
@@ -13,8 +16,8 @@ from runbook.export.reading.secret_words import (
     is_setting,
     is_suspect,
     may_be_secret_pair,
+    tokens_in_urls,
 )
-from runbook.secrets import MASK, mask
 
 Span = tuple[int, int]
 
@@ -60,11 +63,6 @@ _POSITIONAL = re.compile(
 _PIPED = re.compile(
     r"""\becho\ +(?:-\w+\ +)?('[^']*'|"[^"]*"|[^\s|]+)\ *\|
         (?=\ *(?:sudo\ +)?(?:chpasswd|passwd|htpasswd|kinit)\b|[^|;&\n]{0,200}--password-stdin)""",
-    re.VERBOSE,
-)
-_BY_FORM = re.compile(
-    r"""\b( gh[pousr]_\w{30,} | github_pat_\w{30,} | glpat-[\w-]{20,} | xox[abprs]-[\w-]{20,} | [sr]k_live_\w{16,}
-          | AIza[\w-]{35} | eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]{8,} )""",
     re.VERBOSE,
 )
 _ASSIGNED = re.compile(r"""(?<![\w.-])([\w.-]++)(?:=|"\s*:\s*(?="))(?=('[^']*'|"[^"]*"|[^\s;&'"]{1,4000}))""")
@@ -119,7 +117,8 @@ def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
 
 
 def _suspects(text: str, strict: bool) -> list[Span]:
-    found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, _BY_FORM) for match in rule.finditer(text)]
+    found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, BY_FORM) for match in rule.finditer(text)]
+    found += tokens_in_urls(text)
     if not strict:
         text = _NAMED.sub(_without_harmless_name, text)
     for match in (*_ASSIGNED.finditer(text), *_KEY_OPTION.finditer(text)):
@@ -166,8 +165,8 @@ def _is_secret_option(name: str, value: str, strict: bool) -> bool:
 
 
 def _masked_spans(text: str) -> list[Span]:
-    """Return the parts that `mask` replaces; the whole text if they cannot be separated from the rest."""
-    if (masked := mask(text)) == text:
+    """Return the parts that `mask_by_syntax` replaces; the whole text if they cannot be separated from the rest."""
+    if (masked := mask_by_syntax(text)) == text:
         return []
     first, *rest = masked.split(MASK)
     if not rest or MASK in text or not text.startswith(first) or not text.endswith(rest[-1]):
