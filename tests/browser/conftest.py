@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from lab_in_browser import chromium
+from lab_in_browser import JupyterLab, chromium, running
 from playwright.sync_api import Browser
 
 
@@ -14,3 +14,16 @@ def browser() -> Iterator[Browser]:
     """Chromium, for one module: Playwright keeps an event loop running, which would disturb later tests."""
     with chromium() as browser:
         yield browser
+
+
+@pytest.fixture(scope="session")
+def jupyter_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JupyterLab]:
+    with running(tmp_path_factory.mktemp("jupyterlab")) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def jupyterlab(jupyter_server: JupyterLab) -> Iterator[JupyterLab]:
+    """The one JupyterLab of all modules. The kernels of a module end with it."""
+    yield jupyter_server
+    jupyter_server.end_kernels()

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import nbformat
+import requests
 from nbformat.v4 import new_code_cell, new_notebook
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
@@ -70,6 +71,13 @@ class JupyterLab:
             metadata={"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}},
         )
         nbformat.write(notebook, self.directory / name)
+
+    def end_kernels(self) -> None:
+        with requests.Session() as client:
+            client.trust_env = False
+            client.headers["Authorization"] = f"token {self.token}"
+            for session in client.get(f"{self.url}api/sessions", timeout=60).json():
+                client.delete(f"{self.url}api/sessions/{session['id']}", timeout=60).raise_for_status()
 
     def open(self, browser: Browser, name: str) -> Page:
         """The notebook in a workspace of its own, once its kernel is there."""
@@ -137,7 +145,7 @@ def running(directory: Path, **environment: str) -> Iterator[JupyterLab]:
     finally:
         server.terminate()
         try:
-            server.wait(30)
+            server.wait(10)
         except subprocess.TimeoutExpired:  # JupyterLab can hang in its own shutdown; its kernels end with it
             server.kill()
             server.wait()

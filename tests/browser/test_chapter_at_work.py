@@ -12,7 +12,6 @@ import yaml
 from fleet import Fleet
 from fleet import running as hosts_running
 from lab_in_browser import PATIENCE, JupyterLab, run_all
-from lab_in_browser import running as lab_running
 from playwright.sync_api import Browser, Page, expect
 
 from rehearsal.waiting import until
@@ -64,12 +63,6 @@ CELLS = [
     "chapter.restart()",
     "chapter.finish()",
 ]
-
-
-@pytest.fixture(scope="module")
-def jupyterlab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JupyterLab]:
-    with lab_running(tmp_path_factory.mktemp("jupyterlab")) as lab:
-        yield lab
 
 
 @pytest.fixture(scope="module")

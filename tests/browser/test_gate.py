@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from lab_in_browser import JupyterLab, run_all, running
+from lab_in_browser import JupyterLab, run_all
 from playwright.sync_api import Browser, Locator, Page, expect
 
 pytestmark = pytest.mark.browser
@@ -19,6 +19,7 @@ emitted = []
 unsubscribe = events.subscribe(emitted.append)
 evidence = pd.DataFrame({"host": ["node1"], "consequence": ["3 <containers> end"]})
 """
+SHORT_DEADLINE = "from runbook.remote.gates import dialog; dialog.SUBSHELL_DEADLINE = 1.0"
 ASK = """
 answer = Approval().ask("restart-docker", "restart docker on node1", evidence)
 print("approved by", answer.how)
@@ -28,21 +29,34 @@ KERNELS = "@jupyterlab/apputils-extension:kernels-settings"
 
 
 @pytest.fixture(scope="module")
-def jupyterlab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JupyterLab]:
-    with running(tmp_path_factory.mktemp("jupyterlab")) as lab:
-        yield lab
+def notebook(jupyterlab: JupyterLab, browser: Browser) -> Iterator[Page]:
+    jupyterlab.write("gate.ipynb", [SETUP, ASK, SHOW])
+    with jupyterlab.open(browser, "gate.ipynb") as page:
+        yield page
 
 
 @pytest.fixture
-def page(jupyterlab: JupyterLab, browser: Browser, request: pytest.FixtureRequest) -> Iterator[Page]:
-    """The notebook, waiting at its gate."""
-    name = f"{request.node.name}.ipynb"
-    jupyterlab.write(name, [SETUP, ASK, SHOW])
-    opened = jupyterlab.open(browser, name)
-    run_all(opened)
-    opened.get_by_role("button", name="Approve", exact=True).wait_for()
-    yield opened
-    opened.close()
+def page(notebook: Page) -> Page:
+    return run_to_gate(notebook)
+
+
+def run_to_gate(page: Page) -> Page:
+    """Remove what an earlier test has left, and run the notebook until it waits at its gate."""
+    running = page.locator(".jp-InputPrompt", has_text="[*]")
+    if running.count():
+        interrupt(page)
+        expect(running).to_have_count(0)
+    page.get_by_role("menuitem", name="Edit", exact=True).click()
+    page.get_by_role("menuitem", name="Clear Outputs of All Cells").click()
+    expect(page.locator(".jp-OutputArea-output")).to_have_count(0)
+    run_all(page)
+    page.get_by_role("button", name="Approve", exact=True).wait_for()
+    return page
+
+
+def interrupt(page: Page) -> None:
+    page.get_by_role("menuitem", name="Kernel", exact=True).click()
+    page.get_by_role("menuitem", name="Interrupt Kernel").click()
 
 
 def output(page: Page, cell: int) -> Locator:
@@ -76,22 +90,26 @@ def test_refused_gate_stops_the_notebook_with_a_hint(page: Page) -> None:
 
 
 def test_interrupted_gate_is_not_approved(page: Page) -> None:
-    page.get_by_role("menuitem", name="Kernel", exact=True).click()
-    page.get_by_role("menuitem", name="Interrupt Kernel").click()
+    interrupt(page)
     expect(output(page, 1)).to_contain_text("KeyboardInterrupt")
 
 
-@pytest.fixture
-def without_subshells(jupyterlab: JupyterLab) -> Iterator[None]:
-    """A frontend that sends the messages of widgets to the main shell."""
+@pytest.fixture(scope="module")
+def without_subshells(jupyterlab: JupyterLab, browser: Browser) -> Iterator[Page]:
+    """The notebook in a frontend that sends the messages of widgets to the main shell."""
+    jupyterlab.write("typed.ipynb", [SETUP + SHORT_DEADLINE, ASK, SHOW])
     jupyterlab.configure(KERNELS, commsOverSubshells="disabled")
-    yield
-    jupyterlab.configure(KERNELS)
+    try:
+        page = jupyterlab.open(browser, "typed.ipynb")
+    finally:
+        jupyterlab.configure(KERNELS)
+    with page:
+        yield page
 
 
-@pytest.mark.usefixtures("without_subshells")
 @pytest.mark.parametrize(("typed", "printed"), [("restart-docker", "approved by typed"), ("no", "GateRefused")])
-def test_answer_is_typed_if_buttons_cannot_be_pressed(page: Page, typed: str, printed: str) -> None:
+def test_answer_is_typed_if_buttons_cannot_be_pressed(without_subshells: Page, typed: str, printed: str) -> None:
+    page = run_to_gate(without_subshells)
     expect(page.locator(".jp-Stdin-prompt")).to_contain_text("Type restart-docker to approve:")
     field = page.locator(".jp-Stdin-input")
     field.fill(typed)

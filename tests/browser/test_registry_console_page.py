@@ -6,6 +6,7 @@ import json
 import os
 import re
 import signal
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,8 +15,7 @@ import pytest
 import requests
 from console_server import Console, serving, serving_page, site
 from contrast import CONTRASTS
-from lab_in_browser import run_all
-from lab_in_browser import running as jupyterlab
+from lab_in_browser import JupyterLab, run_all
 from page_widgets import until
 from playwright.sync_api import Browser, Locator, Page, expect
 from registry_daemon import DOCKER_MANIFEST, Pusher, Running, layer, program, running
@@ -30,6 +30,11 @@ BASE = layer("base", 4000)
 SYSTEMCTL = """\
 while [ -e slow ]; do touch waiting; sleep 0.1; done
 printf '%s\\n' LoadState=not-found ActiveState=inactive"""
+ASK_OFTEN = """{
+  const every = window.setInterval;
+  window.setInterval = (call, delay, ...rest) => every(call, call.name === "ask" ? 1000 : delay, ...rest);
+}"""
+"""Shortens the interval of runbook/pages/connection.js, after four of which a page warns of a lost kernel."""
 EVIL = "<img src=x onerror=\"document.title='injected'\">"
 
 
@@ -91,19 +96,43 @@ def abandoned(console: Console, browser: Browser) -> Path:
 
 
 @pytest.fixture
-def page(console: Console, browser: Browser) -> Iterator[Page]:
-    opened = opened_page(console, browser)
-    yield opened
-    opened.close()
+def own_page(console: Console, browser: Browser) -> Iterator[Page]:
+    """A new session, for a test that ends it."""
+    with opened_page(console, browser) as opened:
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def shared_page(console: Console, browser: Browser) -> Iterator[Page]:
+    with opened_page(console, browser) as opened:
+        yield opened
+
+
+@pytest.fixture
+def page(shop: Pusher, shared_page: Page) -> Page:
+    """The shared session without a question or a search, after it has read the registry again."""
+    refuse = shared_page.get_by_role("button", name="Refuse", exact=True)
+    if refuse.is_visible():
+        refuse.click()
+        expect(refuse).to_be_hidden()
+    marker = f"marker/{uuid.uuid4().hex}"
+    shop.image(marker, "1.0", (BASE,))
+    press(shared_page, "Read again")
+    choose(shared_page, marker, "1.0")
+    shared_page.get_by_label("Search", exact=True).fill("")
+    expect(shared_page.get_by_label("Repositories")).to_contain_text("team/service-00")
+    return shared_page
 
 
 def port_of(registry: Running) -> int:
     return int(registry.url.rpartition(":")[2])
 
 
-def opened_page(console: Console, browser: Browser) -> Page:
+def opened_page(console: Console, browser: Browser, *, loses_kernel: bool = False) -> Page:
     """Open the page, and wait until the catalog is read. It must load nothing from other servers."""
     page = browser.new_page(viewport={"width": 1300, "height": 1000})
+    if loses_kernel:
+        page.add_init_script(ASK_OFTEN)
     loaded: list[str] = []
     page.on("requestfinished", lambda request: loaded.append(request.url))
     page.goto(console.url)
@@ -137,8 +166,9 @@ def names(rows: Locator) -> list[str]:
 
 
 def test_a_deleted_tag_disappears_from_the_page_and_the_registry(
-    shop: Pusher, registry: Running, console: Console, page: Page
+    shop: Pusher, registry: Running, console: Console, own_page: Page
 ) -> None:
+    page = own_page
     choose(page, "web/shop", "1.1")
     press(page, "Delete…")
     question = page.get_by_role("heading", name="delete web/shop:1.1: also deletes stable (same image)")
@@ -183,7 +213,10 @@ def test_ctrl_c_names_the_running_action_and_a_second_one_does_not_cut_it_off(
     shop: Pusher, registry: Running, host: fleet.Fleet, ssh: str, browser: Browser, tmp_path: Path
 ) -> None:
     slow = host["node1"].home / "slow"
-    with serving(tmp_path, port_of(registry), more=ssh) as console, opened_page(console, browser) as page:
+    with (
+        serving(tmp_path, port_of(registry), more=ssh) as console,
+        opened_page(console, browser, loses_kernel=True) as page,
+    ):
         choose(page, "web/shop", "1.0")
         press(page, "Delete…")
         expect(page.get_by_role("button", name="Approve")).to_be_visible()
@@ -294,7 +327,7 @@ def test_page_and_kernel_require_the_token(console: Console, page: Page, browser
 def test_a_killed_kernel_leaves_a_session_that_died(
     shop: Pusher, registry: Running, console: Console, browser: Browser
 ) -> None:
-    page = opened_page(console, browser)
+    page = opened_page(console, browser, loses_kernel=True)
     directory = console.records[-1]
     choose(page, "web/shop", "1.1")
     press(page, "Delete…")
@@ -329,35 +362,34 @@ def _state(process: int) -> str:
 
 
 def test_the_console_works_in_jupyterlab(
-    shop: Pusher, registry: Running, ssh: str, browser: Browser, tmp_path: Path
+    shop: Pusher, registry: Running, ssh: str, jupyterlab: JupyterLab, browser: Browser, tmp_path: Path
 ) -> None:
     (tmp_path / "site.yml").write_text(site(port_of(registry), ssh))
-    with jupyterlab(tmp_path) as lab:
-        lab.write(
-            "console.ipynb",
-            [
-                "from runbook.chapters import RegistryConsole\n"
-                f"console = RegistryConsole.open('{tmp_path}/site.yml', mode='apply')\n"
-                "console",
-                "console.show()",
-            ],
-        )
-        page = lab.open(browser, "console.ipynb")
-        run_all(page)
-        choose(page, "web/shop", "1.0")
-        press(page, "Delete…")
-        press(page, "Approve")
-        expect(page.get_by_label("Tags").locator("option")).to_have_count(2)
-        assert sorted(tags(registry, "web/shop")) == ["1.1", "stable"]
-        press(page, "End session")
-        expect(page.get_by_text("This session has ended")).to_be_visible()
-        page.close()
+    jupyterlab.write(
+        "console.ipynb",
+        [
+            "from runbook.chapters import RegistryConsole\n"
+            f"console = RegistryConsole.open('{tmp_path}/site.yml', mode='apply')\n"
+            "console",
+            "console.show()",
+        ],
+    )
+    page = jupyterlab.open(browser, "console.ipynb")
+    run_all(page)
+    choose(page, "web/shop", "1.0")
+    press(page, "Delete…")
+    press(page, "Approve")
+    expect(page.get_by_label("Tags").locator("option")).to_have_count(2)
+    assert sorted(tags(registry, "web/shop")) == ["1.1", "stable"]
+    press(page, "End session")
+    expect(page.get_by_text("This session has ended")).to_be_visible()
+    page.close()
 
 
-def test_closing_the_page_ends_the_session(console: Console, page: Page) -> None:
+def test_closing_the_page_ends_the_session(console: Console, own_page: Page) -> None:
     directory = console.records[-1]
     assert not (directory / record.RECORD).exists()
-    page.goto("about:blank")
+    own_page.goto("about:blank")
     until((directory / record.RECORD).exists, 50)  # reported by the page, before the idle timeout
     history = record.history_of(directory)
     assert (history.outcome, history.closed) == ("ok", True)

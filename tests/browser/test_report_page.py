@@ -25,13 +25,20 @@ def report(tmp_path_factory: pytest.TempPathFactory) -> str:
     return (directory / "report.html").as_uri()
 
 
+@pytest.fixture(scope="module")
+def tab(browser: Browser) -> Iterator[Page]:
+    with browser.new_page() as opened:
+        yield opened
+
+
 @pytest.fixture(params=[("light", 1200), ("dark", 1200), ("dark", 390)], ids=["light", "dark", "phone"])
-def page(browser: Browser, report: str, request: pytest.FixtureRequest) -> Iterator[Page]:
+def page(tab: Page, report: str, request: pytest.FixtureRequest) -> Page:
+    """The report, loaded anew."""
     scheme, width = request.param
-    opened = browser.new_page(color_scheme=scheme, viewport={"width": width, "height": 800})
-    opened.goto(report)
-    yield opened
-    opened.close()
+    tab.emulate_media(media="screen", color_scheme=scheme)
+    tab.set_viewport_size({"width": width, "height": 800})
+    tab.goto(report)
+    return tab
 
 
 @pytest.fixture
