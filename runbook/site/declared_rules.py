@@ -101,7 +101,7 @@ def why_refused(role: DaemonRole, name: str, value: Any) -> Refusal | None:
         return refusal
     if _has_secret(role, name, value):
         hint = "set it on the hosts by other means"
-        if role in _MESOS:
+        if role in _MESOS and name.islower():  # a variable is not read from a file
             hint = "put it into a file on the hosts, and write file:///PATH"
         return "the value is a secret, which a parameter file must not contain", hint
     if value is None:

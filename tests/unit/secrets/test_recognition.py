@@ -93,3 +93,8 @@ def test_an_app_with_a_likely_secret_loads_and_is_masked() -> None:
     text = "name: a\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]\n"
     site = Site.parse(f"{text}apps: {{web: {{cmd: a, env: {{MYSQL_PW: {SECRET}}}}}}}", Path("site.yml"))
     assert SECRET not in site.to_json()
+
+
+def test_only_a_flag_of_mesos_is_read_from_a_file() -> None:
+    assert "file:///" in why_refused("mesos_slave", "credential", SECRET)[1]
+    assert "file:///" not in why_refused("mesos_slave", "AWS_SECRET_KEY", SECRET)[1]
