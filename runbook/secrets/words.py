@@ -37,7 +37,7 @@ NAME_MARKS = ("key", "pw", "salt", "auth", "cookie")
 """A suspect name without one of the `WORDS` contains one of these, which is much faster to test."""
 BY_FORM = re.compile(
     r"""\b( gh[pousr]_\w{30,} | github_pat_\w{30,} | glpat-[\w-]{20,} | xox[abprs]-[\w-]{20,} | [sr]k_live_\w{16,}
-          | AIza[\w-]{35} | eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]{8,} )""",
+          | AIza[\w-]{35} | (?<!-)eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]{8,} )""",
     re.VERBOSE,
 )
 """The tokens of well-known services."""
