@@ -257,7 +257,7 @@ def test_an_image_is_promoted(shop: Pusher, registry: Running, page: Page) -> No
     press(page, "Tag it…")
     press(page, "Approve")
     expect(page.locator(".rc-log")).to_contain_text("tag web/shop:1.1 as prod/shop:2016-06")
-    expect(page.locator(".rc-log .rc-warning")).to_be_visible()
+    expect(page.locator(".rc-log tr", has_text="prod/shop:2016-06").locator(".rc-warning")).to_be_visible()
     assert tags(registry, "prod/shop") == ["2016-06"]
     page.get_by_label("Search", exact=True).fill("prod:06")
     expect(page.get_by_label("Repositories").locator("option")).to_have_text(["prod/shop:2016-06"])
