@@ -80,14 +80,15 @@ class _Composer:
         if event.tag is not None or depth > DEEPEST:
             raise _Unusual
         line = event.start_mark.line + 1
+        end = event.end_mark.index
         if isinstance(event, yaml.ScalarEvent):
             style = event.style or ""
             kind = _scalar_kind(event.value, style, in_brackets)
-            return self._anchored(ScalarNode(kind, event.value, line, event.anchor, style, event.end_mark.index))
+            return self._anchored(ScalarNode(kind, event.value, line, event.anchor, style, end))
         if isinstance(event, yaml.SequenceStartEvent):
             node = self._anchored(SequenceNode("seq", [], line, event.anchor, bool(event.flow_style)))
             node.value += self._children(depth + 1, bool(event.flow_style))
-        elif in_brackets and self._text[event.end_mark.index - 1] != "{":
+        elif in_brackets and self._text[end - 1] != "{":
             raise _Unusual  # a pair without braces: `["a":b]`
         else:
             node = self._anchored(MappingNode("map", [], line, event.anchor))

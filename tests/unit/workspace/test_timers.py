@@ -151,7 +151,7 @@ def test_no_timer_is_written_that_would_fail_every_night(values: dict[str, objec
     assert (result.exit_code, message in result.output, Path("timers").exists()) == (2, True, False), result.output
 
 
-@pytest.mark.parametrize("name", ["my cluster", "100%", "$HOME"])
+@pytest.mark.parametrize("name", ["my cluster", "100%", "./$HOME"])
 def test_a_path_that_systemd_would_misread_is_refused(name: str) -> None:
     Path(name, "notebooks").mkdir(parents=True)
     assert "special meaning" in init(directory=name).output
