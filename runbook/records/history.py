@@ -42,6 +42,7 @@ class ChapterHistory:
 
     `not_run` has the numbers of the sections that are outside the range, or whose cells were not run. It is None if a
     chapter that was opened by hand does not report them. `format` is that of the record.
+    `standing` is its last account of what it has changed (`runbook.remote.changing.record_standing`).
     """
 
     number: str
@@ -56,6 +57,7 @@ class ChapterHistory:
     sections: list[SectionHistory] = field(default_factory=list)
     not_run: list[str] | None = None
     format: int = 4
+    standing: Sequence[str] = ()
 
     @property
     def counted(self) -> list[SectionHistory]:
@@ -195,13 +197,29 @@ class History:
 
     @property
     def unknown(self) -> list[str]:
-        """A line for each change that was started and has no result, except in sections that were run again."""
-        return [
-            f"{f'section {section.number}: ' if section.number else ''}{UNKNOWN}: {host}: {label}"
-            for chapter in self.last_runs
-            for section in chapter.counted
-            for host, label in section.unknown
-        ]
+        """A line for each change that was started and has no result, except in sections that were run again.
+
+        For a chapter that was cut off, its own account takes their place, if it gave one.
+        """
+        lines: list[str] = []
+        for chapter in self.last_runs:
+            if standing := self._standing_of(chapter):
+                lines += standing
+                continue
+            for section in chapter.counted:
+                place = f"section {section.number}: " if section.number else ""
+                lines += [f"{place}{UNKNOWN}: {host}: {label}" for host, label in section.unknown]
+        return lines
+
+    @property
+    def standing(self) -> list[str]:
+        """What the chapters that were cut off have changed by their own account, and what to do next."""
+        return [line for chapter in self.last_runs for line in self._standing_of(chapter)]
+
+    def _standing_of(self, chapter: ChapterHistory) -> Sequence[str]:
+        if self.stopped or chapter.outcome is Outcome.DIED:
+            return chapter.standing
+        return ()
 
     @property
     def unfinished(self) -> list[str]:
@@ -293,6 +311,8 @@ class History:
                 self._begin_attempt(entry["attempt"], entry)
             case "stored":
                 self.stored[entry["chapter"], entry["name"]] = entry["value"]
+            case "standing":
+                self._chapter(entry).standing = entry["lines"]
             case "chosen":
                 self.choices.setdefault(entry["chapter"], {})[entry["name"]] = entry["value"]
             case "record_closed":

@@ -87,7 +87,7 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
         "finished": history.finished,
         "stopped": history.stopped,
         "scope": str(coverage),
-        "limits": [*coverage.left_out(), *history.unfinished],
+        "limits": [*coverage.left_out(), *history.unfinished, *history.standing],
         "notes": history.notes,
         "chapters": chapters,
     }
@@ -108,6 +108,7 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
         yield Text(f"note: {note}")
     if history.stopped:
         yield Text(f"stopped: {history.stopped}", "bold red")
+    yield from map(Text, history.standing)
     for chapter in history.chapters:
         shown = [text for section in chapter.sections for text in _section(section, selection, history.hosts)]
         whole = not (selection.changed or selection.failed)

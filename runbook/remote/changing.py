@@ -15,3 +15,11 @@ def begin_change(host: str, what: str, *more: str) -> None:
     RecordError; the change must not be made then.
     """
     emit(event=EVENT, host=host, steps=[what, *more])
+
+
+def record_standing(*lines: str) -> None:
+    """Record what the operator must know if the chapter dies from now on: what is changed, and what to do next.
+
+    The lines replace those of the last call. Call it before a change too: a kernel that is killed records nothing.
+    """
+    emit(event="standing", lines=list(lines))
