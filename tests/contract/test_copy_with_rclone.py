@@ -1,8 +1,13 @@
-"""The blocks of docs/how-to/keep-backups-off-site.md with the real rclone. The remote is a directory."""
+"""The blocks of docs/how-to/keep-backups-off-site.md with the real rclone. The remote is a directory.
+
+Each test runs with the system's rclone, which is 1.60.1 on Debian 12, and with a current one from conda-forge.
+"""
 
 from __future__ import annotations
 
 import os
+import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -10,9 +15,10 @@ from pathlib import Path
 import conda_forge
 import guide
 import pytest
-from stored_backups import WHOLE, made
+from stored_backups import CORRUPT, WHOLE, made
 
-from runbook.store import Store
+from rehearsal.waiting import until
+from runbook.store import Recipients, Store
 from runbook.store.proofs import ProofResult, keep_proofs, refuted
 
 PAGE = "keep-backups-off-site"
@@ -25,18 +31,65 @@ def store(tmp_path: Path) -> Store:
     return Store.create(tmp_path / "store")
 
 
-def run(store: Store, block: str, status: int = 0) -> str:
+@pytest.fixture(autouse=True, params=["system", "conda-forge"])
+def rclone(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "conda-forge":
+        monkeypatch.setenv("PATH", str(conda_forge.programs("rclone", "rclone")), prepend=":")
+    elif not shutil.which("rclone"):
+        pytest.skip("rclone is not installed")
+
+
+def start(store: Store, block: str, **variables: str) -> subprocess.Popen[str]:
     home = store.root.parent
-    programs = (Path(sys.executable).parent, conda_forge.programs("rclone", "rclone"), os.environ["PATH"])
-    environment = {"HOME": str(home), "PATH": ":".join(map(str, programs)), "RCLONE_CONFIG_OFFSITE_TYPE": "local"}
-    command = ["bash", "-o", "pipefail", "-c", block.replace("/srv/backups", str(store.root))]
-    done = subprocess.run(command, cwd=home, env=environment, capture_output=True, text=True)
-    assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    return subprocess.Popen(
+        ["bash", "-o", "pipefail", "-c", block.replace("/srv/backups", str(store.root))],
+        cwd=home,
+        env={"HOME": str(home), "PATH": path, "RCLONE_CONFIG_OFFSITE_TYPE": "local", **variables},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    )
+
+
+def run(store: Store, block: str, status: int = 0) -> str:
+    with start(store, block) as process:
+        output, errors = process.communicate()
+    assert process.returncode == status, output + errors
+    return output
 
 
 def copy_of(store: Store) -> Store:
     return Store.open(store.root.with_name("backups"))
+
+
+def test_a_rerun_completes_a_copy_that_was_interrupted_within_a_file(store: Store) -> None:
+    with store.writer("test", Recipients()) as writer:
+        writer.add("database/content", [os.urandom(8 << 20)])
+        writer.parts["database"] = WHOLE
+        backup = writer.finish()
+    remote = store.root.with_name("backups")
+    with start(store, COPY, RCLONE_BWLIMIT="200k") as process:
+        try:
+            until(lambda: any(path.stat().st_size for path in remote.glob("files/*/*")), seconds=60)
+        finally:
+            os.killpg(process.pid, signal.SIGTERM)
+        process.communicate()
+    assert not list(remote.glob("backups/*"))
+    run(store, COPY)
+    assert copy_of(store).backup(backup.id).faults() == {}
+
+
+def test_a_truncated_file_of_any_kind_is_replaced_even_beside_a_partial_backup(store: Store) -> None:
+    made(store, 2, database=CORRUPT)
+    keep_proofs(made(store, 1, database=WHOLE), "first", {"database": ProofResult.EQUAL})
+    run(store, COPY)
+    copied = {path: path.read_bytes() for path in copy_of(store).root.rglob("*") if path.is_file()}
+    for path, content in copied.items():
+        path.write_bytes(content[: len(content) // 2])
+    run(store, COPY)
+    assert {path: path.read_bytes() for path in copied} == copied
 
 
 def test_a_later_proof_reaches_the_copy_and_later_damage_does_not(store: Store) -> None:
@@ -44,9 +97,10 @@ def test_a_later_proof_reaches_the_copy_and_later_damage_does_not(store: Store) 
     keep_proofs(backup, "first", {"database": ProofResult.EQUAL})
     run(store, COPY)
     keep_proofs(backup, "second", {"database": ProofResult.DIFFERS})
+    run(store, COPY)
     for path in [*store.root.glob("files/*/*"), *backup.directory.glob("manifest*")]:
         path.write_text("damaged")
-    run(store, COPY)
+    run(store, COPY, status=1)
     copied = copy_of(store).backup(backup.id)
     assert (copied.faults(), refuted(copied)) == ({}, {"database"})
 
@@ -55,7 +109,7 @@ def test_damage_does_not_reach_the_copy_of_a_store_without_proofs(store: Store) 
     backup = made(store, 1, database=WHOLE)
     run(store, COPY)
     (backup.directory / "manifest.json").write_text("damaged")
-    run(store, COPY)
+    run(store, COPY, status=1)
     assert copy_of(store).backup(backup.id).faults() == {}
 
 
