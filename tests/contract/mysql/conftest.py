@@ -1,10 +1,10 @@
-"""An empty server of each flavor, as a `Bench`."""
+"""An empty server of each flavor, as a `Bench`. All tests share these servers."""
 
 from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -19,29 +19,67 @@ from runbook.services.mysql import console
 from runbook.services.mysql.dumps import ContainedServer
 
 
-@pytest.fixture(scope="module", params=list(OPTIONS))
+class SharedServers:
+    """At most one server of each flavor, on a copy of a data directory that is initialized once."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._running: dict[str, Mysqld] = {}
+
+    def get(self, flavor: str) -> Mysqld:
+        if flavor not in self._running:
+            server = self._server(flavor, "data")
+            shutil.copytree(self._initialized(flavor), server.data)
+            self._running[flavor] = server
+            server.start(*OPTIONS[flavor])
+        return self._running[flavor]
+
+    def discard(self, flavor: str) -> None:
+        server = self._running.pop(flavor)
+        server.kill()
+        shutil.rmtree(server.data)
+
+    def close(self) -> None:
+        for flavor in list(self._running):
+            self.discard(flavor)
+        shutil.rmtree(self._directory)
+
+    def _server(self, flavor: str, name: str) -> Mysqld:
+        data = self._directory / flavor / name
+        data.parent.mkdir(exist_ok=True)
+        if flavor == "mariadb":
+            return real_mariadb.Mariadbd(real_mariadb.installation(), data)
+        return Mysqld(installation(flavor), data)
+
+    def _initialized(self, flavor: str) -> Path:
+        server = self._server(flavor, "initialized")
+        if not server.data.exists():
+            password = ROOT.password.reveal().replace("'", "''")
+            server.initialize(
+                f"SET NAMES utf8mb4;\nCREATE USER root IDENTIFIED BY '{password}';\n"
+                "GRANT ALL ON *.* TO root WITH GRANT OPTION;\n"
+            )
+        return server.data
+
+
+@pytest.fixture(scope="session")
+def shared_servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SharedServers]:
+    with closing(SharedServers(tmp_path_factory.mktemp("mysql"))) as servers:
+        yield servers
+
+
+@pytest.fixture(params=list(OPTIONS))
 def flavor(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
 
-@pytest.fixture(scope="module")
-def mysqld(flavor: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mysqld]:
-    directory = tmp_path_factory.mktemp("mysql")
-    if flavor == "mariadb":
-        server: Mysqld = real_mariadb.Mariadbd(real_mariadb.installation(), directory / "data")
-    else:
-        server = Mysqld(installation(flavor), directory / "data")
-    password = ROOT.password.reveal().replace("'", "''")
-    server.initialize(
-        f"SET NAMES utf8mb4;\nCREATE USER root IDENTIFIED BY '{password}';\n"
-        "GRANT ALL ON *.* TO root WITH GRANT OPTION;\n"
-    )
-    try:
-        server.start(*OPTIONS[flavor])
-        yield server
-    finally:
-        server.kill()
-        shutil.rmtree(directory)
+@pytest.fixture
+def mysqld(flavor: str, shared_servers: SharedServers, request: pytest.FixtureRequest) -> Iterator[Mysqld]:
+    """The next test gets a new server if this one fails, stops the server, or asks for `Mysqld.files`."""
+    server, failures = shared_servers.get(flavor), request.session.testsfailed
+    yield server
+    if not server.is_untouched or request.session.testsfailed > failures:
+        shared_servers.discard(flavor)
 
 
 @pytest.fixture
@@ -66,6 +104,5 @@ def empty(flavor: str, mysqld: Mysqld, tmp_path: Path, monkeypatch: pytest.Monke
         run = f'echo "$*" >> ~/arguments; shift 3; PATH=$HOME/bin:{mysqld.programs}:$PATH exec "$@"'
         fleet["node1"].program("docker", run)
         bench = Bench(flavor, mysqld, hosts, fleet["node1"], tmp_path / "store")
-        find(hosts)
         bench.clear()
         yield bench

@@ -89,8 +89,9 @@ class Bench:
         return done.stdout
 
     def connect(self, **options: Any) -> Any:
+        """Without TLS: for each connection, PyMySQL would load all certificates of the system."""
         login: dict[str, Any] = {"user": "root", "password": ROOT.password.reveal().encode(), **options}
-        return pymysql.connect(host="127.0.0.1", port=self.mysqld.port, autocommit=True, **login)
+        return pymysql.connect(host="127.0.0.1", port=self.mysqld.port, autocommit=True, ssl_disabled=True, **login)
 
     def sql(self, *statements: str | bytes, **options: Any) -> list[tuple[Any, ...]]:
         """Return the rows of the last statement."""

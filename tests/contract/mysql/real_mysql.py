@@ -38,6 +38,17 @@ class Mysqld:
     data: Path
     port: int = 0
     _process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
+    _is_touched: bool = False
+
+    def files(self) -> Path:
+        """Return the data directory, to a test that changes it behind the server's back."""
+        self._is_touched = True
+        return self.data
+
+    @property
+    def is_untouched(self) -> bool:
+        """Whether it has been running since its first start, on files that it alone has changed."""
+        return self.runs() and not self._is_touched
 
     @cached_property
     def is_5_7(self) -> bool:
@@ -70,6 +81,7 @@ class Mysqld:
 
     def start(self, *options: str) -> None:
         """Start the server, and wait until it accepts connections."""
+        self._is_touched |= self._process is not None
         log = self.data.with_suffix(".log")
         for _ in range(5):  # another process may take the port before the server does
             with socket.create_server(("127.0.0.1", 0)) as free:

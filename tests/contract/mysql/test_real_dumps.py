@@ -304,8 +304,8 @@ def test_damaged_files_fail_alone_and_are_restored(bench: Bench) -> None:
     bench.sql("CREATE TABLE shop.old (a INT, KEY (a)) ENGINE = MyISAM", "INSERT INTO shop.old VALUES (1)")
     before, backup = bench.contents(), bench.save()
     bench.shut_down()
-    (bench.mysqld.data / "shop/old.MYI").write_bytes(b"x" * 1024)
-    (bench.mysqld.data / "shop/item.ibd").unlink()
+    (bench.mysqld.files() / "shop/old.MYI").write_bytes(b"x" * 1024)
+    (bench.mysqld.files() / "shop/item.ibd").unlink()
 
     partial = bench.save()
     summary = partial.manifest.parts["database"]
@@ -323,7 +323,7 @@ def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) ->
     empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT PRIMARY KEY, b TEXT)", f"INSERT INTO d.t VALUES {values}")
     before, backup = empty.contents(), empty.save()
     empty.shut_down()
-    with (empty.mysqld.data / "d/t.ibd").open("r+b") as file:
+    with (empty.mysqld.files() / "d/t.ibd").open("r+b") as file:
         file.seek(10 * 16384 + 5000)
         file.write(b"damage")
     assert [item.unreadable for item in restored(empty.part(), backup).differences] == [True]
@@ -588,7 +588,7 @@ def test_table_with_a_damaged_frm_is_restored_behind_the_gates(bench: Bench, dam
     assert backup.manifest.uncovered == ()
     bench.sql("FLUSH TABLES")
     for pattern in ("shop/sale.frm", "shop/odd*.frm", "*empty/@51b0.frm"):
-        [file] = bench.mysqld.data.glob(pattern)
+        [file] = bench.mysqld.files().glob(pattern)
         if damage == "deleted":
             file.unlink()
         else:
@@ -607,8 +607,8 @@ def test_table_with_a_damaged_frm_is_restored_behind_the_gates(bench: Bench, dam
 @pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
 def test_tables_in_a_directory_with_an_invalid_name_are_named(empty: Bench) -> None:
     empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT) ENGINE = MyISAM", "FLUSH TABLES")
-    shutil.copytree(empty.mysqld.data / "d", empty.mysqld.data / "d-old")
-    (empty.mysqld.data / "lost+found").mkdir()
+    shutil.copytree(empty.mysqld.files() / "d", empty.mysqld.files() / "d-old")
+    (empty.mysqld.files() / "lost+found").mkdir()
     [text] = empty.save().manifest.uncovered
     assert "d-old" in text
 

@@ -199,7 +199,7 @@ def test_the_log_of_a_server_that_was_set_up_anew_is_not_taken_for_that_of_the_b
     backup = shop.save()
     assert any("later changes are in the binary log" in note for note in beside(shop).plan(backup).notes)
     shop.shut_down()
-    (shop.mysqld.data / "auto.cnf").unlink()  # it gets another identity, and has a file of that name and size
+    (shop.mysqld.files() / "auto.cnf").unlink()  # it gets another identity, and has a file of that name and size
     assert any("cannot be replayed" in note for note in beside(shop).plan(backup).notes)
 
 
