@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -36,3 +38,10 @@ def made(
 def command(name: str, store: Store, *options: object, typed: str = "") -> Result:
     """Run `runbook backup NAME DIR`."""
     return CliRunner().invoke(main, ["backup", name, str(store.root), *map(str, options)], input=typed)
+
+
+def way_back(output: str) -> list[dict[str, str]]:
+    """Return the arguments of each restore that the last line on undoing names, in its order."""
+    line = re.findall(r"to undo this, restore the backup (.*)", output)[-1]
+    steps = (shlex.split(f"--backup {step}") for step in line.split(", then "))
+    return [{option[2:]: value for option, value in zip(words[::2], words[1::2], strict=True)} for words in steps]

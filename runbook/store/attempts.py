@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
@@ -13,6 +14,20 @@ from runbook.records import files
 from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
 
+FORMAT = 2
+"""Format 1 has neither `format` nor `items`."""
+
+
+class ItemChange(StrEnum):
+    """What a restore has done to an item. `UNKNOWN` is noted before a change, and the result after it."""
+
+    UNCHANGED = "unchanged"
+    UNKNOWN = "unknown"
+    REPLACED = "replaced"
+    CREATED = "created"
+    DROPPED = "dropped"
+    GRANTED = "granted"
+
 
 class RestoreAttempt(msgspec.Struct, frozen=True):
     """A run that restores `backup` to `site`.
@@ -20,6 +35,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     parts: those that it has begun, each with the names to which it was limited, if any.
     saved: the backups that it made of what it overwrites, the oldest first.
     ended: those of `parts` that it or a later run has brought to their end.
+    items: what it has done to each item of the part `database` that differed. None if that is not known.
     """
 
     site: Annotated[str, msgspec.Meta(pattern=r"\A[^/\x00]+\Z")]
@@ -28,6 +44,16 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     parts: dict[str, tuple[str, ...]]
     saved: tuple[str, ...] = ()
     ended: tuple[str, ...] = ()
+    items: dict[str, ItemChange] | None = None
+    format: Annotated[int, msgspec.Meta(ge=1, le=FORMAT)] = 1
+
+    def has_changed(self, part: str) -> bool:
+        """Return whether it has changed a part, or may have."""
+        if part not in self.parts:
+            return False
+        if part != "database" or self.items is None:
+            return True
+        return any(change is not ItemChange.UNCHANGED for change in self.items.values())
 
     def path(self, store: StoreDirectory) -> Path:
         """Return its file."""

@@ -16,6 +16,7 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, BackupWriter
+from runbook.store.attempts import ItemChange
 
 
 @dataclass(frozen=True)
@@ -61,14 +62,16 @@ class RestorePlan:
 
 @dataclass(frozen=True)
 class Clearance:
-    """What the run does for a part whose clients go on writing after the plan. Both raise what the run does.
+    """What the run does for a part whose clients go on writing after the plan. All raise what the run does.
 
     renew: returns a new plan that is approved and saved, and whose conditions hold. It may wait for an answer.
     save: saves again what a plan overwrites, in place of the part's earlier copies. It asks nothing.
+    report: notes what is done to items. Report `UNKNOWN` before a change, and make none if that raises.
     """
 
     renew: Callable[[], RestorePlan]
     save: Callable[[RestorePlan], None]
+    report: Callable[[Mapping[str, ItemChange]], None] = lambda changes: None
 
 
 class Part(ABC):
@@ -125,6 +128,8 @@ class RestorablePart(Part):
     """Whether the summary of a `Difference` is what was found (`missing`) instead of what is done (`create`)."""
     accumulates_copies: ClassVar[bool] = False
     """Whether `save_overwritten` also saves what earlier plans of the run overwrite, so its last copy suffices."""
+    reports_changes: ClassVar[bool] = False
+    """Whether `restore_in_use` reports each change to its `Clearance`, so that all other items are unchanged."""
     coming: frozenset[str] = frozenset()
     """The items that earlier parts of the run have yet to restore. The run sets it before each comparison."""
 

@@ -8,7 +8,7 @@ from functools import partial
 
 from runbook.errors import GateRefused, RunbookError, StepFailed
 from runbook.operations.backup.data.part import RESTORE_DATA
-from runbook.operations.backup.database.plan import RESTORE_DATABASE
+from runbook.operations.backup.database.plan import LEFTOVERS, RESTORE_DATABASE
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import FATAL, announce, note, record_failure
 from runbook.operations.backup.undo import Plans, Undo
@@ -79,6 +79,21 @@ class RestoreRun:
     def apply(self) -> None:
         """Restore the parts. Raises what `Restore.restore` does."""
         self.undo.name_earlier_state()
+        try:
+            failed = self._restore_all()
+        except FATAL:
+            raise
+        except RunbookError:
+            self.undo.name_standing()
+            raise
+        self.undo.name_way_back()
+        self.undo.end()
+        if failed:
+            hint = "all else is restored; fix the causes above, and restore again"
+            raise StepFailed(f"{first(failed, 10)}: still not as in the backup", hint)
+
+    def _restore_all(self) -> list[str]:
+        """Return the items that failed."""
         plans = self._cleared(self.parts)
         for plan in plans.values():
             for text in plan.notes:
@@ -93,10 +108,7 @@ class RestoreRun:
             if not left or self._is_whole(part).holds:
                 self.undo.end_part(part.name)
             failed += left
-        self.undo.end()
-        if failed:
-            hint = "all else is restored; fix the causes above, and restore again"
-            raise StepFailed(f"{first(failed, 10)}: still not as in the backup", hint)
+        return failed
 
     # before any change
 
@@ -210,7 +222,10 @@ class RestoreRun:
             _record(part, plan.differences, Status.FAILED)
             return [item.subject for item in plan.differences]
         begin_change("restore", part.name)
-        self.undo.begin(part.name)
+        if part.reports_changes:
+            self.undo.begin(part.name, [item.subject for item in plan.differences if item.subject != LEFTOVERS])
+        else:
+            self.undo.begin(part.name)
         announce(f"restore {part.name}")
 
         def renew() -> RestorePlan:
@@ -220,7 +235,8 @@ class RestoreRun:
             plan = replace(renewed, differences=tuple(known.values()))  # the record needs all that was changed
             return renewed
 
-        clearance = Clearance(renew, partial(self.undo.save_again, part, record=self.operation.directory.name))
+        save = partial(self.undo.save_again, part, record=self.operation.directory.name)
+        clearance = Clearance(renew, save, self.undo.report)
         try:
             reasons = part.restore_in_use(self.backup, plan, clearance) or {}
         except FATAL:

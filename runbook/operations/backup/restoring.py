@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence, Set
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -23,8 +24,9 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.saving import applicable, note
 from runbook.operations.backup.selection import BackupSelection
-from runbook.operations.backup.undo import NothingToUndo, Undo, interrupted
+from runbook.operations.backup.undo import UNTOUCHED, NothingToUndo, Undo, interrupted
 from runbook.operations.operation import Operation
+from runbook.remote.changing import record_standing
 from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.modes import Mode
 from runbook.site.arguments import HostNames, Metavar, Names
@@ -140,6 +142,8 @@ class Restore(Operation):
         """Record the backup, so that the apply of this plan and a later attempt take the same."""
         record_choice(BACKUP, self._backup.id)
         record_choice(_AGE, self._planned_age)
+        if self.mode is Mode.APPLY:
+            record_standing(UNTOUCHED)
 
     def _find(self, parts: Sequence[str]) -> Backup:
         """Return the backup. Raises ParameterError, which says if `before` has left backups out."""
@@ -287,13 +291,26 @@ class Restore(Operation):
         for text in self.arguments.passed_over(self._backup, names):
             note(text)
         kind = NothingToUndo if self.arguments.into else Undo
-        undo = kind(self._save_to, self.site, self._backup, self._selection, names)
+        undo = kind(self._save_to, self.site, self._backup, self._selection, names, self._command())
         run = RestoreRun(self, self._backup, parts, undo, self._stateful(undo), [self._planned_age, *self._ages])
         if self.mode is Mode.APPLY:
             run.apply()
         else:
             run.show()
         return self.changes()
+
+    def _command(self) -> str:
+        """Return the command with the stores and keys of this run, without a backup and a selection."""
+        arguments = self.arguments
+        options = [
+            ("--directory", arguments.directory),
+            *(("--identity", path) for path in arguments.identities),
+            ("--signers", arguments.signers),
+            ("--of-site", arguments.of_site),
+            ("--save-to", arguments.save_to),
+        ]
+        words = [word for option, value in options if value for word in (option, value)]
+        return shlex.join(["runbook", "restore", str(self.site.file), *words])
 
     def _stateful(self, undo: Undo) -> list[RestorablePart]:
         """Return the parts with the state on which apps start, whether they are restored or not."""

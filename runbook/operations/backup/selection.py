@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import shlex
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 
@@ -30,6 +32,34 @@ class BackupSelection:
     lock_tables: bool = False
     databases: tuple[str, ...] = ()
     tables: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, parts: Mapping[str, tuple[str, ...]]) -> BackupSelection:
+        """Return the selection of these parts, each limited to its names as in `within`, if it has any."""
+        in_mysql = parts.get("database", ())
+        return cls(
+            parts=tuple(part for part, names in parts.items() if not names),
+            apps=parts.get("apps", ()),
+            images=parts.get("registry", ()),
+            hosts=parts.get("configuration", ()),
+            data=parts.get("data", ()),
+            databases=tuple(name for name in in_mysql if "." not in name),
+            tables=tuple(name for name in in_mysql if "." in name),
+        )
+
+    @property
+    def options(self) -> str:
+        """The options of `runbook restore` that select the same, quoted for a shell."""
+        values = {
+            "--only": self.parts,
+            "--apps": self.apps,
+            "--images": self.images,
+            "--hosts": self.hosts,
+            "--data": self.data,
+            "--databases": self.databases,
+            "--tables": self.tables,
+        }
+        return " ".join(shlex.join([option, ",".join(names)]) for option, names in values.items() if names)
 
     @property
     def within(self) -> dict[str, tuple[str, ...]]:

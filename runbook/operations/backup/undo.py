@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -14,14 +15,22 @@ from runbook.errors import BackupError, RecordError
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import note, save_parts
 from runbook.operations.backup.selection import BackupSelection
+from runbook.operations.backup.standing import RestoreStanding
+from runbook.operations.backup.undo_order import DATABASE, SavedRun, UndoOrder
+from runbook.remote.changing import record_standing
 from runbook.remote.gates.request import GateRequest
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
-from runbook.store.attempts import RestoreAttempt, unfinished_restores
+from runbook.store.attempts import FORMAT, ItemChange, RestoreAttempt, unfinished_restores
+from runbook.store.manifest import BackupManifest
 from runbook.wording import first
 
 RESTORE_UNSAVED = "restore-unsaved"
 """The gate before something is overwritten of which no copy could be made."""
+UNTOUCHED = "this run has changed nothing; to start again, repeat its command"
+_NO_WAY_BACK = "do not undo this run: it has overwritten nothing that it saved"
+_MOST_NAMED = 200
+"""The number of items in a line of the output. The note in the store has all."""
 
 Plans = Mapping[RestorablePart, RestorePlan]
 
@@ -42,32 +51,77 @@ def _noted(root: Path, backup: Backup, site: Site) -> list[tuple[Path, RestoreAt
 
 
 class Undo:
-    """What one run of the restore of `backup` keeps in the store at `root`."""
+    """What one run of the restore of `backup` keeps in the store at `root`, and records for the case that it dies.
+
+    `command` restores from the same store with the same keys, for hints.
+    """
 
     def __init__(
-        self, root: Path, site: Site, backup: Backup, selection: BackupSelection, parts: Collection[str]
+        self,
+        root: Path,
+        site: Site,
+        backup: Backup,
+        selection: BackupSelection,
+        parts: Collection[str],
+        command: str = "runbook restore SITE",
     ) -> None:
         self._root = root
         self._site = site
         self._backup = backup
         self._selection = selection
-        self._earlier = interrupted(root, backup, site, parts)
-        self._attempt = RestoreAttempt(site.name, backup.id, datetime.now(UTC), {})
+        self._parts = {part: selection.within.get(part, ()) for part in parts}
+        self._command = f"{command} --backup {backup.id}"
+        noted = _noted(root, backup, site)
+        self._earlier = [SavedRun.read(place, attempt) for place, attempt in noted if attempt.parts.keys() & set(parts)]
+        self._attempt = RestoreAttempt(site.name, backup.id, datetime.now(UTC), {}, format=FORMAT)
+        self._announced: list[str] = []  # the way back, as it was last noted
         self._tried: set[tuple[str, str, str, str]] = set()
         self._unsaved: dict[str, dict[str, str]] = {}  # by part, the reason for each item
-        self._copied: dict[str, set[str]] = {}  # the parts in each copy
+        self._copied: dict[str, BackupManifest] = {}
         self._unwritable: set[Path] = set()
 
     def name_earlier_state(self) -> None:
-        """If this run follows an interrupted one, record which backup has the state from before both."""
-        if not self._earlier:
+        """Record what each interrupted run before this one has changed, and where its copies are."""
+        for run in self._earlier:
+            attempt = run.attempt
+            standing = RestoreStanding(attempt, attempt.path(Store(run.root)), attempt.parts, self._command)
+            texts = [f"the restore of {attempt.backup}, begun at {attempt.started:%Y-%m-%d %H:%M} UTC, was interrupted"]
+            texts += standing.changes(10)
+            if steps := UndoOrder([run], BackupSelection(), attempt.parts).steps:
+                texts.append(f"what it overwrote is saved as {', and '.join(steps)}")
+            note("; ".join(texts))
+
+    def name_way_back(self) -> None:
+        """Record how to undo what was changed, unless the last note on that still holds."""
+        lines = self._way_back(self._attempt)
+        if lines == self._announced:
             return
-        attempt = self._earlier[0]
-        text = f"the restore of {attempt.backup}, begun at {attempt.started:%Y-%m-%d %H:%M} UTC, was interrupted"
-        if attempt.saved:
-            note(f"{text}; to undo this, restore the backup {', then '.join(attempt.saved)}, which that run made")
-        else:
-            note(f"{text}; it had nothing to save first")
+        for line in lines or [f"do not undo with {', '.join(self._attempt.saved)}: nothing in it was overwritten"]:
+            note(line)
+
+    def name_standing(self) -> None:
+        """After an error, record what was changed and what to do next."""
+        if self._attempt.parts:
+            for line in self._standing():
+                note(line)
+        if self._attempt.parts or self._announced:
+            self.name_way_back()
+
+    def _standing(self) -> list[str]:
+        follows_changes = any(run.attempt.has_changed(DATABASE) for run in self._earlier)
+        path = self._attempt.path(Store(self._root))
+        standing = RestoreStanding(self._attempt, path, self._parts, self._command, follows_changes)
+        return [*standing.changes(_MOST_NAMED), *standing.hints()]
+
+    def _record_standing(self) -> None:
+        if self._attempt.parts:
+            way_back = self._way_back(self._attempt) or [_NO_WAY_BACK]
+            record_standing(*self._standing(), *way_back)
+
+    def _way_back(self, attempt: RestoreAttempt) -> list[str]:
+        own = SavedRun(self._root.resolve(), attempt, [self._copied[name] for name in attempt.saved])
+        continued = [run for run in self._earlier if self._backup.id not in run.attempt.saved]  # not those it undoes
+        return UndoOrder([*continued, own], self._selection, self._parts).lines()
 
     def unfinished(self, part: str) -> list[Path]:
         """Return the file of each restore that has begun a part and has not ended it. Raises BackupError."""
@@ -125,29 +179,47 @@ class Undo:
         self._add_copy(saved, [part])
 
     def _add_copy(self, saved: Backup, parts: Collection[RestorablePart]) -> None:
-        """Record the order of undoing. A copy has only what was about to change, and the first run's must win."""
+        """Note a copy. The way back from a rerun depends on what that changes, so it is named at the end."""
         whole = (part for part in parts if part.name not in saved.manifest.failures)
         superseded = {part.name for part in whole if part.accumulates_copies}
-        kept = [name for name in self._attempt.saved if not self._copied[name] <= superseded]
+        kept = [name for name in self._attempt.saved if not self._copied[name].parts.keys() <= superseded]
         if outdated := [name for name in self._attempt.saved if name not in kept]:
             note(f"do not undo with {', '.join(outdated)}: {saved.id} is a later copy, and takes its place")
-        self._copied[saved.id] = set(saved.manifest.parts)
+        self._copied[saved.id] = saved.manifest
         self._attempt = replace(self._attempt, saved=(*kept, saved.id))
         if self._attempt.parts:
-            self._keep(self._root, self._attempt)
-        attempts = (self._attempt, *reversed(self._earlier))
-        order = ", then ".join(name for attempt in attempts for name in attempt.saved)
+            self._keep_before_change()
         if self._earlier:
-            note(f"what this run overwrites is saved in {self._root} as {saved.id}; it may be half restored")
-            note(f"if more is overwritten than the first run has saved: to undo all of it, restore {order}")
-        else:
-            note(f"what is overwritten is saved in {self._root}; to undo this, restore the backup {order}")
+            note(f"what this run overwrites is saved in {self._root} as {saved.id}")
+            return
+        self._announced = self._way_back(replace(self._attempt, parts=self._parts, items=None))
+        note("; ".join([f"what is overwritten is saved in {self._root}", *self._announced]))
 
-    def begin(self, part: str) -> None:
-        """Remember, until `end`, that a part is being changed."""
+    def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
+        """Remember, until `end`, that a part is being changed. `unchanged`: its items, if it will `report` on them."""
         parts = self._attempt.parts | {part: self._selection.within.get(part, ())}
         self._attempt = replace(self._attempt, parts=parts)
+        if unchanged is not None:
+            self._attempt = replace(self._attempt, items=dict.fromkeys(unchanged, ItemChange.UNCHANGED))
+        self._keep_before_change()
+
+    def report(self, changes: Mapping[str, ItemChange]) -> None:
+        """Remember what is done to items of MySQL. Raises BackupError if a change must not begin."""
+        self._attempt = replace(self._attempt, items={**(self._attempt.items or {}), **changes})
+        if ItemChange.UNKNOWN in changes.values():
+            self._keep_before_change()
+        else:
+            self._keep(self._root, self._attempt)
+            self._record_standing()
+
+    def _keep_before_change(self) -> None:
+        """Raises BackupError if an outdated note stays, by which a later run would take the change for not made."""
         self._keep(self._root, self._attempt)
+        path = self._attempt.path(Store(self._root))
+        if self._root in self._unwritable and os.path.exists(path):
+            message = f"{path} cannot be written, so the restore stops before its next change"
+            raise BackupError(message, "make room there, or name another directory with --save-to")
+        self._record_standing()
 
     def end_part(self, part: str) -> None:
         """Remember that a part is not half restored by this run, nor by earlier ones whose selection it covers."""
@@ -155,6 +227,7 @@ class Undo:
         for root, attempt in _noted(self._root, self._backup, self._site):
             if part in attempt.parts and part not in attempt.ended and self._completes(part, attempt.parts[part]):
                 self._keep(root, replace(attempt, ended=(*attempt.ended, part)))
+        self._record_standing()
 
     def end(self) -> None:
         """Forget the parts that this run has ended, and a run that it continues if all parts of that have ended."""
@@ -179,8 +252,8 @@ class Undo:
         try:
             with Store.create(self._root).writer(self._site.name, recipients) as writer:
                 writer.before_restore = self._backup.id
-                if self._earlier:
-                    writer.during_restore = next(iter(self._earlier[0].saved), "")
+                if changers := [run.attempt for run in self._earlier if any(map(run.attempt.has_changed, savers))]:
+                    writer.during_restore = next(iter(changers[0].saved), "")
                 return save_parts(writer, self._site, savers, record, for_undoing=True)
         except BackupError as error:
             message = f"what the restore overwrites cannot be saved: {error.message}"
@@ -204,8 +277,15 @@ class NothingToUndo(Undo):
     def name_earlier_state(self) -> None:
         """This run continues no other."""
 
-    def begin(self, part: str) -> None:
+    def name_way_back(self) -> None:
+        """Nothing is overwritten."""
+
+    def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
         """Apps may start, however this run ends."""
+        record_standing(
+            f"{part}: the live content is not changed; the copy beside it may be incomplete",
+            "to start again, repeat the command with another name after --into",
+        )
 
     def end_part(self, part: str) -> None:
         """What an earlier run has left half restored stays so."""

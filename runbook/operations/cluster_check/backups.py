@@ -18,6 +18,7 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
+from runbook.operations.backup.standing import RestoreStanding
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
@@ -70,11 +71,14 @@ def _unfinished(store: Store, site: str) -> Iterator[Finding]:
     except BackupError as error:
         yield Finding("", "a restore has not finished", error.message, error.hint or "", Severity.UNKNOWN)
         return
-    for attempt in attempts:
-        if attempt.site == site:
-            evidence = f"{', '.join(attempt.parts)}, begun {attempt.started:%Y-%m-%d %H:%M} UTC"
-            hint = f"unless it still runs, run it again with --backup {attempt.backup}"
-            yield Finding("", "a restore has not finished", evidence, hint, Severity.WARNING)
+    own = [attempt for attempt in attempts if attempt.site == site]
+    is_changed = any(attempt.has_changed("database") for attempt in own)
+    for attempt in own:
+        command = f"runbook restore SITE --backup {attempt.backup}"
+        standing = RestoreStanding(attempt, attempt.path(store), attempt.parts, command, is_changed)
+        evidence = "; ".join([f"begun {attempt.started:%Y-%m-%d %H:%M} UTC", *standing.changes(5)])
+        hint = f"unless it still runs: {'; '.join(standing.hints())}"
+        yield Finding("", "a restore has not finished", evidence, hint, Severity.WARNING)
 
 
 def _of_part(kind: type[Part], backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Iterator[Finding]:

@@ -224,7 +224,8 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     catalogs = [(client, client.answer) for client in clients if isinstance(client.answer, MySqlCatalog)]
     if any(UNFINISHED in catalog.databases for _, catalog in catalogs):
         text = f"MySQL is half restored: a restore has not finished the items in {UNFINISHED}.items"
-        return CheckOutcome(False, text, table, "run the same `runbook restore` again", final=True)
+        hint = "run the same `runbook restore` with --mode verify first: a rerun discards the rows written since"
+        return CheckOutcome(False, text, table, hint, final=True)
     if missing := [client.name for client, catalog in catalogs if database not in catalog.databases]:
         return CheckOutcome(
             False,

@@ -17,11 +17,13 @@ import pymysql
 import pytest
 from backup_parts import summaries
 from mysql_bench import OPTIONS, Bench
+from stored_backups import way_back
 
 from rehearsal.waiting import until
 from runbook import events
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.operations.backup.database.holding import HeldTables
+from runbook.operations.backup.database.restoring import DatabaseRestore
 from runbook.operations.backup.database.saved import SavedDatabase
 from runbook.operations.backup.database.saving import DatabaseSaver
 from runbook.operations.backup.database.staging import Staging
@@ -62,6 +64,7 @@ class Bank:
     backup: Backup
     notes: list[str] = field(default_factory=list)
     asked: list[GateRequest] = field(default_factory=list)
+    standing: Sequence[str] = ()
 
     def sql(self, *statements: str) -> list[tuple[Any, ...]]:
         return self.bench.sql("USE bank", *statements)
@@ -78,6 +81,8 @@ class Bank:
         def listen(event: dict[str, Any]) -> None:
             if event["event"] == "note":
                 self.notes.append(event["text"])
+            elif event["event"] == "standing":
+                self.standing = event["lines"]
 
         bench, backup, part = self.bench, backup or self.backup, self.bench.part(**selection)
         operation: Any = SimpleNamespace(mode=Mode.APPLY, directory=Path("record"), agree=agree)
@@ -89,8 +94,22 @@ class Bank:
             unsubscribe()
 
     def undo(self) -> None:
-        [name] = re.findall(r"to undo this, restore the backup (.*)", "\n".join(self.notes))[-1].split(", then ")
-        self.restore(Store.open(self.bench.store).backup(name))
+        """Follow the last note on undoing."""
+        for step in way_back("\n".join(self.notes)):
+            backup = Store.open(self.bench.store).backup(step.pop("backup"))
+            self.restore(backup, **{option: tuple(names.split(",")) for option, names in step.items()})
+
+    def interrupt(self, kind: type, method: str, **selection: Any) -> str:
+        """Press Ctrl-C before a method of a restore. Return what the rollout then prints."""
+
+        def press(_: object) -> None:
+            raise KeyboardInterrupt
+
+        with pytest.MonkeyPatch.context() as patch:
+            before(patch, kind, method, press)
+            with pytest.raises(KeyboardInterrupt):
+                self.restore(**selection)
+        return "\n".join(self.standing)
 
     def noted(self, words: str) -> str:
         return "\n".join(note for note in self.notes if words in note)
@@ -319,6 +338,67 @@ def test_nothing_is_switched_after_the_locks_are_lost(
         bank.restore()
     assert bank.values("SELECT amount FROM ledger") == {100, 50, 3}
     assert bank.bench.databases() == ["bank"]
+    assert bank.noted("database: no table was replaced")
+    assert bank.notes[-1].startswith("do not undo with")
+
+
+LEDGER = "SELECT amount FROM ledger"
+
+
+def test_undoing_a_third_run_keeps_all_commits_if_the_first_two_replaced_nothing(bank: Bank) -> None:
+    """The second one cannot know that."""
+    bank.sql("INSERT INTO ledger VALUES (1)")
+    output = bank.interrupt(Staging, "_load")
+    assert "database: no table was replaced" in output
+    assert "to undo this" not in output
+    bank.sql("INSERT INTO ledger VALUES (2)")
+    output = bank.interrupt(TableSwitch, "run")
+    assert "database: unknown whether changed: table bank.ledger" in output
+    assert "to undo this" not in output
+    bank.sql("INSERT INTO ledger VALUES (3)")
+    bank.restore()
+    assert bank.values(LEDGER) == {100}
+    bank.undo()
+    assert bank.values(LEDGER) == {100, 1, 2, 3}
+
+
+def test_undoing_a_rerun_keeps_the_commits_to_a_table_that_the_first_run_replaced(bank: Bank) -> None:
+    bank.sql("INSERT INTO ledger VALUES (1)", "CREATE TABLE later (id INT)")
+    output = bank.interrupt(DatabaseRestore, "_create_accounts")
+    assert "database: replaced: table bank.ledger\ndatabase: dropped: table bank.later\n" in output
+    bank.sql("INSERT INTO ledger VALUES (2)")
+    bank.restore()
+    [earlier] = re.findall(r"--backup (\S+)", bank.noted("undoing keeps"))
+    bank.undo()
+    assert bank.values(LEDGER) == {100, 2}
+    bank.restore(Store.open(bank.bench.store).backup(earlier))
+    assert bank.values(LEDGER) == {100, 1}
+
+
+@on_5_7
+def test_undoing_a_wider_rerun_takes_each_table_from_the_run_that_replaced_it(bank: Bank) -> None:
+    bank.sql("INSERT INTO ledger VALUES (1)")
+    bank.interrupt(DatabaseRestore, "_create_accounts", tables=("bank.ledger",))
+    bank.sql("INSERT INTO customers (name) VALUES ('Bob')")
+    bank.restore()
+    bank.undo()
+    assert bank.values(LEDGER) == {100, 1}
+    assert bank.values("SELECT name FROM customers") == {"Ann", "Bob"}
+
+
+@on_5_7
+def test_undoing_leaves_out_a_database_that_did_not_load(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
+    bank.sql("CREATE DATABASE other", "CREATE TABLE other.t (a INT)")
+    backup = bank.bench.save()
+    bank.sql("INSERT INTO ledger VALUES (1)", "INSERT INTO other.t VALUES (1)")
+    with monkeypatch.context() as patch:
+        patch.setattr(SavedDatabase, "rows", lambda *_: iter(()))
+        with pytest.raises(StepFailed, match=r"^table bank\.ledger: still not"):
+            bank.restore(backup)
+    bank.sql("INSERT INTO ledger VALUES (2)")
+    bank.undo()
+    assert bank.values(LEDGER) == {100, 1, 2}
+    assert bank.values("SELECT a FROM other.t") == {1}
 
 
 @on_5_7
@@ -339,6 +419,8 @@ def test_switch_that_is_cut_in_the_middle_stays_marked_and_is_continued(
     assert bank.marked == ["table bank.ledger", "table bank.orders"]
     bank.restore()
     assert bank.bench.changed_since(saved) == {}
+    bank.undo()
+    assert bank.values(LEDGER) == bank.values("SELECT id FROM orders") == set()
 
 
 @on_5_7
@@ -376,7 +458,7 @@ def test_damaged_table_that_another_one_uses_is_restored(bank: Bank, definition:
         bank.sql("CREATE TRIGGER audited AFTER DELETE ON customers FOR EACH ROW INSERT INTO audit VALUES (OLD.id)")
     saved, backup = bank.bench.contents(), bank.bench.save()
     bank.sql("UPDATE customers SET name = 'oops'", "FLUSH TABLES")
-    (bank.bench.mysqld.data / "bank" / file).write_bytes(b"x" * 1024)
+    (bank.bench.mysqld.files() / "bank" / file).write_bytes(b"x" * 1024)
     bank.restore(backup)
     assert bank.bench.changed_since(saved) == {}
     assert not bank.noted("clients have changed")
@@ -391,7 +473,7 @@ def test_damaged_table_that_was_added_after_the_backup_is_dropped(bank: Bank) ->
         "CREATE TRIGGER audited AFTER DELETE ON customers FOR EACH ROW INSERT INTO audit VALUES (OLD.id)",
         "FLUSH TABLES",
     )
-    (bank.bench.mysqld.data / "bank/audit.MYI").write_bytes(b"x" * 1024)
+    (bank.bench.mysqld.files() / "bank/audit.MYI").write_bytes(b"x" * 1024)
     bank.restore()
     assert bank.bench.changed_since(saved) == {}
 

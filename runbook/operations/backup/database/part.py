@@ -46,6 +46,7 @@ class DatabasePart(RestorablePart):
     name = "database"
     summarizes_state = True
     accumulates_copies = True
+    reports_changes = True
 
     def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
         super().__init__(hosts, selection)
@@ -199,7 +200,7 @@ class DatabasePart(RestorablePart):
         return self.restore_in_use(backup, plan, Clearance(refuse, lambda plan: None))
 
     def restore_in_use(self, backup: Backup, plan: RestorePlan, clearance: Clearance) -> Mapping[str, str]:
-        with DatabaseRestore(self._server, self._saved(backup)) as restore:
+        with DatabaseRestore(self._server, self._saved(backup), clearance.report) as restore:
             for _ in range(2 * ROUNDS):
                 assert isinstance(plan, DatabasePlan)
                 restore.stage(plan)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
@@ -20,15 +20,23 @@ from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
 from runbook.services.mysql.leftovers import drop_staging, mark_unfinished, staged
 from runbook.services.mysql.locks import VANISHED, lock_tables
+from runbook.store.attempts import ItemChange
 
 
 class DatabaseRestore:
     """One restore, as a context manager: `stage`, then `finish` within `holding`. Methods raise what `SqlConsole` does.
 
-    After a failure or a kill, the next plan finds what is left to do.
+    After a failure or a kill, the next plan finds what is left to do. `report` is that of a `Clearance`.
     """
 
-    def __init__(self, find: Callable[[], ContainedServer], saved: SavedDatabase) -> None:
+    def __init__(
+        self,
+        find: Callable[[], ContainedServer],
+        saved: SavedDatabase,
+        report: Callable[[Mapping[str, ItemChange]], None] = lambda changes: None,
+    ) -> None:
+        self._report = report
+        self._corrupt: set[SqlItem] = set()  # tables that were dropped before the switch
         self._find = find
         self._saved = saved
         self._console = SqlConsole(find, changes=True, whole_requests=True)
@@ -88,6 +96,8 @@ class DatabaseRestore:
             if not corrupt or error.number in (*LOCKED, *VANISHED):
                 raise
             marked = plan.marked.union(corrupt)
+            self._corrupt.update(corrupt)
+            self._report_all(corrupt, ItemChange.UNKNOWN)
             mark_unfinished(console, marked)
             console.rows("".join(item.drop for item in corrupt))
             listed = {item: digest for item, digest in plan.listed.items() if plan.current[item].owner not in corrupt}
@@ -105,6 +115,7 @@ class DatabaseRestore:
         in_use = _with_tables(plan)
         lacking = {item for item in left_out if item.kind == "table" and item.database not in in_use}
         pending |= {SqlItem("account", "", name) for name in plan.accounts}
+        self._report_all(self._changing, ItemChange.UNKNOWN)
         mark_unfinished(held.side, plan.marked | pending | lacking)
         self._has_begun = True
         if plan.switches:
@@ -115,6 +126,7 @@ class DatabaseRestore:
             self._create_accounts()
             self._create_programs(switch.triggers)
             self._finish_accounts()
+        self._report_done(self._changing - self._failures.keys())
         if not switch.unplaced:
             drop_staging(console)
         incomplete = _databases(left_out)
@@ -132,9 +144,32 @@ class DatabaseRestore:
             if was_first_step and plan.held <= list_items(console).keys():
                 mark_unfinished(console, plan.marked)
                 self._has_begun = False
+                self._report_all(self._changing - self._corrupt, ItemChange.UNCHANGED)
             raise
         self._failures |= switch.failures
         self.placed = switch.placed
+        self._report_done(switch.placed | plan.held.intersection(plan.dropped))
+
+    @property
+    def _changing(self) -> frozenset[SqlItem]:
+        """All items that `finish` changes."""
+        accounts = (*self.plan.accounts, *self.plan.grants)
+        return self.plan.touched.union(SqlItem("account", "", name) for name in accounts)
+
+    def _report_all(self, items: Collection[SqlItem], change: ItemChange) -> None:
+        self._report({str(item): change for item in items})
+
+    def _report_done(self, items: Collection[SqlItem]) -> None:
+        self._report({str(item): self._change_of(item) for item in items})
+
+    def _change_of(self, item: SqlItem) -> ItemChange:
+        if item in self.plan.dropped:
+            return ItemChange.DROPPED
+        if item in self.plan.current:
+            return ItemChange.REPLACED
+        if item.kind == "account" and item.name in self.plan.grants:
+            return ItemChange.GRANTED
+        return ItemChange.CREATED
 
     def _note(self, item: SqlItem, reason: str) -> None:
         if reason:

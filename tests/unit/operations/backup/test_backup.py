@@ -15,6 +15,7 @@ import pandas as pd
 import pytest
 from click.testing import CliRunner, Result
 from fake_marathon import parameters
+from stored_backups import way_back
 
 from runbook import events, settings
 from runbook.causes.thresholds import Thresholds
@@ -51,7 +52,7 @@ from runbook.rollout.request import RolloutRequest
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
-from runbook.store.attempts import unfinished_restores
+from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.proofs import proofs_of
 
 FORMAT_1 = Path(__file__).parents[3] / "payloads" / "backups" / "format-1"
@@ -72,7 +73,8 @@ class InMemory(RestorablePart):
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         writer.add_json(f"{self.name}/text", self.cluster[self.name])
-        return {"text": "a text", "holds": [self.item], **(self._hook("save") or {})}
+        holds = [] if self.cluster[self.name] == "half" else [self.item]
+        return {"text": "a text", "holds": holds, **(self._hook("save") or {})}
 
     def plan(self, backup: Backup) -> RestorePlan:
         current = self.cluster[self.name]
@@ -421,15 +423,12 @@ def test_a_rerun_names_the_state_before_the_first_run(cluster, emitted) -> None:
     emitted.clear()
     restore()
     _, before, during = store().backups()[0]
-    assert re.findall(r"to undo this, restore the backup ([\w-]+)", notes(emitted)) == [before.id]
+    assert way_back(notes(emitted)) == [
+        {"backup": during.id, "only": "apps"},
+        {"backup": before.id, "only": "database"},
+    ]
     assert (before.json("database/text"), during.manifest.during_restore) == ("later rows", before.id)
     assert unfinished_restores(store()) == []
-
-
-def undoing(emitted: list[events.Event]) -> list[str]:
-    """Return the backups that the last note on undoing names, in its order."""
-    text = [text for text in of_kind(emitted, "note", "text") if "to undo" in text][-1]
-    return re.findall(r"\w+Z-test-\w+", text.partition("to undo")[2])
 
 
 def test_a_wider_rerun_can_be_undone(cluster, emitted) -> None:
@@ -438,9 +437,41 @@ def test_a_wider_rerun_can_be_undone(cluster, emitted) -> None:
     interrupt(cluster, only="database")
     interrupt(cluster, "apps")
     restore()
-    for name in undoing(emitted):
-        restore(backup=name)
+    for step in way_back(notes(emitted)):
+        restore(**step)
     assert cluster == LATER
+
+
+def test_undoing_a_rerun_keeps_what_was_written_to_a_part_that_the_first_run_did_not_reach(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    assert "apps: not changed by this run" in notes(emitted)
+    cluster["apps"] = "written between the runs"
+    restore()
+    for step in way_back(notes(emitted)):
+        restore(**step)
+    assert cluster == LATER | {"apps": "written between the runs"}
+
+
+def test_the_next_command_leaves_out_a_database_that_is_restored(cluster, emitted) -> None:
+    backup = back_up()
+    cluster |= LATER
+    interrupt(cluster, "apps")
+    [command] = re.findall(r"runbook restore \S*site.yml (.*)", notes(emitted))
+    assert command == f"--directory backups --identity key --backup {backup.id} --only apps"
+
+
+def test_no_change_begins_that_the_note_of_the_run_would_deny(cluster, monkeypatch) -> None:
+    def refuse(*_: object) -> None:
+        raise BackupError("no space left on device")
+
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.restore"] = lambda: monkeypatch.setattr(RestoreAttempt, "keep", refuse)
+    with pytest.raises(BackupError, match="stops before its next change"):
+        restore()
+    assert cluster["apps"] == "later apps"
 
 
 def test_a_run_that_has_saved_twice_can_be_undone(cluster, emitted) -> None:
@@ -449,8 +480,8 @@ def test_a_run_that_has_saved_twice_can_be_undone(cluster, emitted) -> None:
     InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
     restore()
     InMemory.hooks.clear()
-    for name in undoing(emitted):
-        restore(backup=name)
+    for step in way_back(notes(emitted)):
+        restore(**step)
     assert cluster == LATER | {"apps": "written meanwhile"}
 
 
@@ -459,7 +490,9 @@ def test_a_rerun_that_saves_elsewhere_finishes_the_first_run(cluster, emitted) -
     cluster |= LATER
     interrupt(cluster)
     restore(save_to="elsewhere")
-    assert store().backup(undoing(emitted)[-1]).json("database/text") == "later rows"
+    step = way_back(notes(emitted))[-1]
+    assert Path(step["directory"]).samefile("backups")
+    assert store().backup(step["backup"]).json("database/text") == "later rows"
     assert unfinished_restores(store()) == []
 
 

@@ -18,7 +18,7 @@ from runbook.operations.cluster_check import backups
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.store import Recipients, Store
-from runbook.store.attempts import RestoreAttempt
+from runbook.store.attempts import ItemChange, RestoreAttempt
 from runbook.store.proofs import ProofResult, keep_proofs, proofs_of, refuted
 
 
@@ -148,6 +148,24 @@ def test_the_daily_check_gives_the_age_of_each_part(store: Store) -> None:
     assert checked(store, "configuration") == ["no usable backup"]
     assert checked(store, "parameters") == ["was never backed up"]
     assert checked(store, "")[:2] == ["a backup is dated in the future", "a restore has not finished"]
+
+
+@pytest.mark.parametrize(
+    ("change", "ended", "evidence", "hint"),
+    [
+        (ItemChange.UNCHANGED, (), "no table was replaced by this run", "to keep the present rows"),
+        (ItemChange.UNKNOWN, (), "unknown whether changed: table shop.orders", "--tables shop.orders --mode verify"),
+        (ItemChange.REPLACED, (), "replaced: table shop.orders", "--tables shop.orders --mode verify"),
+        (ItemChange.REPLACED, ("database",), "replaced: table shop.orders", "do not restore the database again"),
+    ],
+)
+def test_the_daily_check_advises_no_rerun_that_discards_rows(store: Store, change, ended, evidence, hint) -> None:
+    parts = {"database": ("shop.orders",)}
+    RestoreAttempt("test", "NAME", datetime.now(UTC), parts, (), ended, {"table shop.orders": change}).keep(store)
+    [finding] = backups._unfinished(store, "test")
+    assert finding.evidence.endswith(f"database: {evidence}")
+    assert hint in finding.hint
+    assert all("discard" in advice for advice in finding.hint.split("; ") if "runbook restore" in advice)
 
 
 @pytest.mark.usefixtures("with_mysql")

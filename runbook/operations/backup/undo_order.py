@@ -1,0 +1,176 @@
+"""Which copies undo a restore that took one run or several, and what to take from each.
+
+A copy counts only for what its run has changed, or may have: clients have gone on writing to all else. The runs are
+undone from the last to the first. For MySQL this ends at a run of whose tables a later copy has newer rows.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Sequence, Set
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from runbook.errors import BackupError
+from runbook.operations.backup.selection import BackupSelection
+from runbook.store import Store
+from runbook.store.attempts import ItemChange, RestoreAttempt
+from runbook.store.manifest import BackupManifest
+from runbook.wording import first
+
+DATABASE = "database"
+
+
+@dataclass(frozen=True)
+class SavedRun:
+    """A run with its `copies` in the store at `root`, the oldest first. `lost` names those that cannot be read."""
+
+    root: Path
+    attempt: RestoreAttempt
+    copies: Sequence[BackupManifest]
+    lost: Sequence[str] = ()
+
+    @classmethod
+    def read(cls, root: Path, attempt: RestoreAttempt) -> SavedRun:
+        """Read the manifests of its copies, which needs no key."""
+        copies, lost = [], []
+        for name in attempt.saved:
+            try:
+                copies.append(Store(root).backup(name).manifest)
+            except BackupError:
+                lost.append(name)
+        return cls(root, attempt, copies, lost)
+
+    @property
+    def dump(self) -> BackupManifest | None:
+        """Its last copy of MySQL, which has all items of the earlier ones."""
+        return next((copy for copy in reversed(self.copies) if DATABASE in copy.parts), None)
+
+    @property
+    def held(self) -> set[str]:
+        """The items in `dump`."""
+        return set(self.dump.health(DATABASE).holds) if self.dump else set()
+
+    @property
+    def covered(self) -> set[str]:
+        """The items that a restore of `dump` writes, or drops because they were missing."""
+        if self.dump is None:
+            return set()
+        return self.held.union(self.attempt.items or ()) - self.dump.health(DATABASE).lacks.keys()
+
+    @property
+    def changed(self) -> set[str]:
+        """The items of `covered` that the run has changed, or may have."""
+        items = self.attempt.items
+        if DATABASE not in self.attempt.parts:
+            return set()
+        if items is None:
+            return self.covered
+        return self.covered & {item for item, change in items.items() if change is not ItemChange.UNCHANGED}
+
+
+class UndoOrder:
+    """The way back from the last of `runs`, and from the earlier ones as far as it has selected the same.
+
+    steps: each a backup's name, with the options of its restore. remarks: what the steps do not bring back.
+    """
+
+    def __init__(self, runs: Sequence[SavedRun], selection: BackupSelection, parts: Collection[str]) -> None:
+        self._runs = runs
+        self._selection = selection
+        self._parts = parts
+        self._newer: set[str] = set()  # the tables whose rows a later run has saved
+        self._missing: set[str] = set()  # the tables that a later run has found missing
+        self._has_diverged = False
+        self.steps: list[str] = []
+        self.remarks: list[str] = []
+        for run in reversed(runs):
+            self._add(run)
+
+    def lines(self) -> list[str]:
+        """Return it for the operator; nothing if no copy has anything that was changed."""
+        if not self.steps:
+            return self.remarks
+        order = ", then ".join(self.steps)
+        items = self._runs[-1].attempt.items or {}
+        if doubtful := tables([item for item, change in items.items() if change is ItemChange.UNKNOWN]):
+            warning = f"compare before any undoing: it discards newer rows of {first(doubtful, 10)}, replaced or not"
+            return [f"{warning}; the earlier state is in the backup {order}", *self.remarks]
+        return [f"to undo this, restore the backup {order}", *self.remarks]
+
+    def _add(self, run: SavedRun) -> None:
+        self.remarks += [f"{name}, which an interrupted run made, cannot be read" for name in run.lost]
+        items = self._database_items(run)
+        for copy in run.copies:
+            selection = BackupSelection()
+            if items and copy is run.dump:
+                selection = _selecting(run, items)
+            others = [part for part in copy.parts if part != DATABASE and self._is_undone(run, copy, part)]
+            selection = replace(selection, parts=(*selection.parts, *others))
+            is_all = set(selection.parts) == copy.parts.keys()
+            if is_all and "znodes" not in copy.parts:  # those are restored only by name
+                self.steps.append(self._named(run, copy))
+            elif selection.named:
+                self.steps.append(f"{self._named(run, copy)} {selection.options}")
+        if run.dump and (left := tables((run.changed & run.held) - items)):
+            self.remarks.append(
+                f"undoing keeps {first(left, 10)} as after an interrupted run; to get the rows from before that "
+                f"beside them, restore with --backup {self._named(run, run.dump)} --tables NAMES --into NAME"
+            )
+        self._newer |= _only_tables(run.held)
+        self._missing -= run.held & items
+        self._missing |= _only_tables(run.covered - run.held)
+
+    def _database_items(self, run: SavedRun) -> set[str]:
+        """Return the items to take from the dump of a run.
+
+        If one table has newer rows, all keep theirs: a transaction that wrote to two of them would survive in part.
+        """
+        if run is self._runs[-1]:
+            return run.changed
+        if DATABASE not in self._parts:
+            return set()
+        items = {item for item in run.changed if self._selection.selects(DATABASE, item)}
+        if items & self._newer:
+            self._has_diverged = True
+        if self._has_diverged:
+            return (items & self._missing) - self._newer
+        return items
+
+    def _is_undone(self, run: SavedRun, copy: BackupManifest, part: str) -> bool:
+        if part not in run.attempt.parts or part not in self._parts or copy.health(part).unfinished:
+            return False
+        then, now = run.attempt.parts[part], self._selection.within.get(part)
+        return not then or not now or not set(then).isdisjoint(now)
+
+    def _named(self, run: SavedRun, copy: BackupManifest) -> str:
+        if run.root == self._runs[-1].root:
+            return copy.id
+        return shlex.join([copy.id, "--directory", str(run.root)])
+
+
+def tables(items: Collection[str]) -> list[str]:
+    """Return DATABASE.TABLE for each table among some items of MySQL, sorted."""
+    return _names(items, "table")
+
+
+def _names(items: Collection[str], kind: str) -> list[str]:
+    return sorted(item.removeprefix(f"{kind} ") for item in items if item.startswith(f"{kind} "))
+
+
+def _only_tables(items: Collection[str]) -> set[str]:
+    return {item for item in items if item.startswith("table ")}
+
+
+def _selecting(run: SavedRun, items: Set[str]) -> BackupSelection:
+    """Return a selection from the dump of a run that has the tables among `items`, and no other table."""
+    spared = _only_tables(run.covered - items)
+    if not spared:
+        return BackupSelection(parts=(DATABASE,))
+
+    def within(database: str, among: Set[str]) -> set[str]:
+        return {item for item in among if BackupSelection(databases=(database,)).selects(DATABASE, item)}
+
+    whole = [name for name in _names(run.held, "database") if within(name, items) and not within(name, spared)]
+    rest = set(items).difference(*(within(name, items) for name in whole))
+    return BackupSelection(databases=tuple(whole), tables=(*tables(rest), *_names(rest, "view")))
