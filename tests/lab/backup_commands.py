@@ -19,6 +19,7 @@ import pyrage
 from asking import PATIENCE
 from chapters import CHECKOUT, Journal
 from soak import journal
+from stored_backups import way_back
 
 from rehearsal.waiting import until
 
@@ -40,9 +41,9 @@ class Ended:
         return re.search(pattern, " ".join(self.output.split())) is not None
 
     @property
-    def undo(self) -> set[str]:
-        """The backups that the output names for undoing."""
-        return set(re.findall(r"to undo this, restore the backup ([\w-]+)", " ".join(self.output.split())))
+    def undo(self) -> list[dict[str, str]]:
+        """The arguments of the restores that it names for undoing."""
+        return way_back("\n".join(note["text"] for note in self.journal.having("note")))
 
     def refused(self, hint: str) -> bool:
         """Return whether it failed in order, began no change, and printed this way on."""

@@ -90,7 +90,7 @@ def damage(scene: Scene, column: str, *parts: str) -> None:
 def check_rerun(killed: Ended, rerun: Ended) -> None:
     assert rerun.status == 0
     assert len(killed.made) == 1
-    assert rerun.undo == set(killed.made)
+    assert [step["backup"] for step in rerun.undo if step["backup"] not in rerun.made] == killed.made
 
 
 @pytest.fixture(scope="module")
@@ -211,10 +211,12 @@ def test_a_whole_restore_is_killed_twice_finished_and_undone(scene: Scene, opera
     assert scene.read() == before
 
     killed = operator.killed_restore("--yes", part="database", when=database.has_switched_a_table)
-    check_rerun(killed, operator.restore("--yes"))
+    rerun = operator.restore("--yes")
+    check_rerun(killed, rerun)
     assert scene.read() == scene.saved
 
-    assert operator.restore("--backup", *killed.made, "--yes").status == 0
+    for step in rerun.undo:
+        assert operator.restore(*(f"--{option}={value}" for option, value in step.items()), "--yes").status == 0
     assert scene.read() == before | {"data": scene.saved["data"]}
     assert scene["data"].moved_aside() == ["later", "later"]
 

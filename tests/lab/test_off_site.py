@@ -92,7 +92,7 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
 
         old.run("runbook backup prune /srv/backups --keep-last 1 --last-copies --yes")
         old.follow(PAGE, "Remove old backups from the copy")
-        old.run(f"for file in /srv/backups/files/*/*; do echo >>$file; done; {nightly}")  # the disk goes bad
+        old.run(f"for file in /srv/backups/files/*/*; do echo >>$file; done; {nightly}", status=1)  # a bad disk
         assert intact_in_the_copy(old) == [second]
 
         old.told()
