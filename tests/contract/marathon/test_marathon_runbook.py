@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from daemons import eventually
 from kazoo.client import KazooClient
 from marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
 
+from runbook.concurrency import poll
 from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, RequestMalformed
+from runbook.services.marathon import deployments
 from runbook.services.marathon.checks import StoredState
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import Progress, follow
@@ -209,8 +212,20 @@ def test_a_deployment_is_followed_beyond_the_end_of_its_leader(marathons: Marath
         def end_leader(_: Progress) -> None:
             leader.stop()  # at the first progress; does nothing later
 
+        def has_taken_over() -> bool:
+            queue = survivor.ask("GET", "/v2/queue")
+            return queue.ok and "/big" in queue.text
+
+        def poll_until_then(look: Callable[[], Progress], until: Callable[[Progress], object], **times: Any) -> None:
+            """Let the deadline pass after one look at the new leader."""
+            poll(look, until=lambda progress: until(progress) or has_taken_over(), **times)
+            look()
+
         change = client.put({"id": "/big", "cmd": "exec sleep 1000", "cpus": 3, "mem": 16})
-        with pytest.raises(DeploymentFailed) as failed:
+        with (
+            mock.patch.object(deployments, "poll", poll_until_then),
+            pytest.raises(DeploymentFailed, match="did not end within 30 s") as failed,
+        ):
             follow(
                 client,
                 change,

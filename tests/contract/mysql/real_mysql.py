@@ -76,7 +76,7 @@ class Mysqld:
         """Create the data directory with the accounts that `statements` create, one in each line, and no others."""
         script = self.data.with_suffix(".sql")
         script.write_text(f"{statements}DROP USER root@localhost;\n", encoding="utf-8")
-        done = self.run("--initialize-insecure", f"--init-file={script}")
+        done = self.run("--initialize-insecure", "--innodb-flush-method=nosync", f"--init-file={script}")
         assert done.returncode == 0, done.stderr
 
     def start(self, *options: str) -> None:
