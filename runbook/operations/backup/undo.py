@@ -27,7 +27,7 @@ from runbook.wording import first
 
 RESTORE_UNSAVED = "restore-unsaved"
 """The gate before something is overwritten of which no copy could be made."""
-UNTOUCHED = "this run has changed nothing; to start again, repeat its command"
+UNTOUCHED = "this run has changed nothing, so do not undo it; to start again, repeat its command"
 _NO_WAY_BACK = "do not undo this run: it has overwritten nothing that it saved"
 _MOST_NAMED = 200
 """The number of items in a line of the output. The note in the store has all."""
