@@ -38,6 +38,17 @@ class Mysqld:
     data: Path
     port: int = 0
     _process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
+    _is_touched: bool = False
+
+    def files(self) -> Path:
+        """Return the data directory, to a test that changes it behind the server's back."""
+        self._is_touched = True
+        return self.data
+
+    @property
+    def is_untouched(self) -> bool:
+        """Whether it has been running since its first start, on files that it alone has changed."""
+        return self.runs() and not self._is_touched
 
     @cached_property
     def is_5_7(self) -> bool:
@@ -65,11 +76,12 @@ class Mysqld:
         """Create the data directory with the accounts that `statements` create, one in each line, and no others."""
         script = self.data.with_suffix(".sql")
         script.write_text(f"{statements}DROP USER root@localhost;\n", encoding="utf-8")
-        done = self.run("--initialize-insecure", f"--init-file={script}")
+        done = self.run("--initialize-insecure", "--innodb-flush-method=nosync", f"--init-file={script}")
         assert done.returncode == 0, done.stderr
 
     def start(self, *options: str) -> None:
         """Start the server, and wait until it accepts connections."""
+        self._is_touched |= self._process is not None
         log = self.data.with_suffix(".log")
         for _ in range(5):  # another process may take the port before the server does
             with socket.create_server(("127.0.0.1", 0)) as free:
