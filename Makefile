@@ -44,7 +44,7 @@ define need
 endef
 QUICK_PROGRAMS := dash git ssh:openssh-client
 SERVERS := /usr/sbin/sshd:openssh-server java:default-jre-headless /usr/share/java/zookeeper.jar:libzookeeper-java
-ALL_PROGRAMS = $(QUICK_PROGRAMS) $(SERVERS) $(CHROMIUM) shellcheck busybox:busybox-static jq age openssl \
+ALL_PROGRAMS = $(QUICK_PROGRAMS) $(SERVERS) $(CHROMIUM) shellcheck busybox:busybox-static jq age openssl curl rclone \
 	createrepo_c:createrepo-c rpmbuild:rpm ip:iproute2 unshare:util-linux
 
 # Passes on the output of a rollout, whose last line is its record. It outlives Ctrl-C, after which that line still comes.
@@ -123,7 +123,7 @@ test: quick-programs check ## the checks and the quick tests; needs no root, Doc
 	$(PYTEST) -n $(JOBS) -m 'not integration and not long and not lock' tests/simulation tests/unit rehearsal/tests/unit
 
 .PHONY: quick
-quick: test
+quick: test ## the same
 
 # Client libraries of other projects for the contract tests. The file explains why they are installed separately.
 $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(VENV)/.ready
@@ -131,12 +131,12 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 	@touch $@
 
 # Only a test with the mark `flaky` and its reason is repeated (tests/reruns.py); its first failure is shown.
-# The tests on nodes run in one process, and all others beside them. Contract tests come last: they use the lab's engine,
-# which the first tests on nodes kill.
+# The tests on nodes run in one process, and all others, which often wait, in two more. Contract tests come last: they use
+# the lab's engine, which the first tests on nodes kill.
 .PHONY: test-integration
 test-integration: new-nodes lab $(VENV)/.third-party ## the tests on the lab, with real servers and in a browser; recreates the lab's nodes
 	$(call need,$(ALL_PROGRAMS))
-	$(PYTEST) --rerun-show-tracebacks -rfEsR --durations 15 -n 2 --no-loadscope-reorder -m 'integration and not long and not lock' \
+	$(PYTEST) --rerun-show-tracebacks -rfEsR --durations 15 -n 3 --no-loadscope-reorder -m 'integration and not long and not lock' \
 		tests/lab tests/unit tests/simulation rehearsal/tests/unit tests/browser tests/contract rehearsal/tests/contract
 
 .PHONY: docs

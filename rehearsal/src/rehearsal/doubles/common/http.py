@@ -87,6 +87,7 @@ class Server(ThreadingHTTPServer):
 
 class _Connection(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True  # otherwise a body waits for the delayed ACK of its head
     server: Server
 
     def _answer(self) -> None:
