@@ -120,8 +120,17 @@ class Undo:
 
     def _way_back(self, attempt: RestoreAttempt) -> list[str]:
         own = SavedRun(self._root.resolve(), attempt, [self._copied[name] for name in attempt.saved])
-        continued = [run for run in self._earlier if self._backup.id not in run.attempt.saved]  # not those it undoes
+        continued = [run for run in self._earlier if self._continues(run.attempt)]
         return UndoOrder([*continued, own], self._selection, self._parts).lines()
+
+    def _continues(self, earlier: RestoreAttempt) -> bool:
+        """Return whether undoing this run also undoes an interrupted one.
+
+        Not if the backup is newer than that run: a table that equals the backup may then have rows written since.
+        """
+        if self._backup.id in earlier.saved:
+            return False
+        return earlier.backup == self._backup.id or self._backup.manifest.finished <= earlier.started
 
     def unfinished(self, part: str) -> list[Path]:
         """Return the file of each restore that has begun a part and has not ended it. Raises BackupError."""

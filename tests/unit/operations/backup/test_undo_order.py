@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -10,8 +10,10 @@ from msgspec.structs import replace
 from stored_backups import made
 
 from runbook.errors import BackupError
+from runbook.operations.backup import undo
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo_order import SavedRun, UndoOrder
+from runbook.site import Site
 from runbook.store import Store
 from runbook.store.attempts import FORMAT, ItemChange, RestoreAttempt, unfinished_restores
 
@@ -80,3 +82,19 @@ def test_notes_of_both_formats_open_and_a_later_one_is_refused(tmp_path: Path) -
     replace(attempts[1], format=FORMAT + 1).keep(store)
     with pytest.raises(BackupError, match="cannot be read"):
         unfinished_restores(store)
+
+
+@pytest.mark.parametrize(("days_after", "is_undone"), [(1, True), (-1, False)])
+def test_a_run_from_before_the_restored_backup_is_not_undone(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, days_after: int, is_undone: bool
+) -> None:
+    store = Store.create(tmp_path / "store")
+    site = Site.parse("name: test\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]", tmp_path / "site.yml")
+    copy, backup = (made(store, days, database={"holds": ["table d.x"]}) for days in (1, 0))
+    started = backup.manifest.finished + timedelta(days=days_after)
+    items = {"table d.x": ItemChange.REPLACED}
+    RestoreAttempt("test", "SOURCE", started, {"database": ()}, (copy.id,), items=items).keep(store)
+    notes: list[str] = []
+    monkeypatch.setattr(undo, "note", notes.append)
+    undo.Undo(store.root, site, backup, BackupSelection(), ["database"]).name_way_back()
+    assert (f"to undo this, restore the backup {copy.id}" in notes) == is_undone
