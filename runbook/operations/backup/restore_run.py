@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from runbook.errors import GateRefused, RunbookError, StepFailed
+from runbook.errors import GateRefused, RecordError, RunbookError, StepFailed
 from runbook.operations.backup.data.part import RESTORE_DATA
 from runbook.operations.backup.database.plan import LEFTOVERS, RESTORE_DATABASE
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
@@ -81,7 +81,7 @@ class RestoreRun:
         self.undo.name_earlier_state()
         try:
             failed = self._restore_all()
-        except FATAL:
+        except RecordError:  # no note can be written
             raise
         except RunbookError:
             self.undo.name_standing()
