@@ -70,6 +70,7 @@ _STATES = ("none", "null", "enabled", "disabled")
 _PLAINLY_SECRET = re.compile(r"(?:password|passwd|passphrase|_pwd|secret|secret_key|api_key|token)$")
 _CERTAIN = re.compile(r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|credentials?|(?:api|access|private)_?key)$", re.I)
 _PATH = re.compile(r"(?:file://)?/[\w./@ -]+")
+_BASE64 = re.compile(r"(?=.*[A-Z])[A-Za-z0-9/]{40,}")
 _URL_PATH = re.compile(r"""https?://[^\s/'"]+(/[^\s'",]+)""")
 _HOOK = re.compile(r"hook|notif|callback", re.IGNORECASE)
 _CODE = re.compile(r"(?<![A-Za-z0-9])[A-Za-z0-9]{16,}")
@@ -108,6 +109,10 @@ def is_secret_value(name: str, value: str) -> bool:
 
 def is_path(value: str) -> bool:
     """Return whether a value is an absolute path, and not Base64 that happens to begin with a slash."""
+    if _BASE64.fullmatch(value):
+        codes = [part for part in value.split("/") if not all(map(_is_word, re.split(r"\d+", part)))]
+        if sum(map(len, codes)) > len(value) / 2:
+            return False
     return _PATH.fullmatch(value) is not None and not _is_random(value)
 
 

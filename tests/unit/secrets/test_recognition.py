@@ -98,3 +98,8 @@ def test_an_app_with_a_likely_secret_loads_and_is_masked() -> None:
 def test_only_a_flag_of_mesos_is_read_from_a_file() -> None:
     assert "file:///" in why_refused("mesos_slave", "credential", SECRET)[1]
     assert "file:///" not in why_refused("mesos_slave", "AWS_SECRET_KEY", SECRET)[1]
+
+
+def test_base64_with_several_slashes_is_no_path() -> None:
+    assert holds_secret("AWS_SECRET_ACCESS_KEY", "/k3Jd8s/Qp2LmZx9/Tr5VbN7wYc1/Hs4GfA6eUo0")
+    assert not holds_secret("tlskey", "/opt/ACME/PKI/Production/DockerHosts/node1/key")
