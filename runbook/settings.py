@@ -19,7 +19,8 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from runbook.errors import ParameterError
+from runbook.errors import COMMAND_LINE, ParameterError
+from runbook.paths import NotLocal, local_path
 from runbook.site.errors import record_errors
 from runbook.site.schema import Parameters
 from runbook.site.yaml_source import parse, read_text
@@ -54,7 +55,7 @@ def directory() -> Path:
 
 def path() -> Path:
     """Return the path of the file, which need not exist."""
-    return Path(os.environ.get(FILE) or directory() / "settings.yml")
+    return Path(os.path.expanduser(os.environ.get(FILE, "")) or directory() / "settings.yml")
 
 
 def load() -> OperatorSettings:
@@ -106,8 +107,22 @@ def override(variable: str, value: str | None) -> Iterator[None]:
 
 
 def signing() -> SigningSettings:
-    """Return the signing settings. The environment variable RUNBOOK_SIGN overrides the key."""
+    """Return the signing settings. The environment variable RUNBOOK_SIGN overrides the key.
+
+    Raises ParameterError, also for a key that is not on this machine.
+    """
     settings = load().signing
     if (key := environment().get(KEY)) is not None:
+        _check_key(key, COMMAND_LINE, KEY)
         return settings.model_copy(update={"key": key or None})
+    _check_key(settings.key, path(), "signing.key")
     return settings
+
+
+def _check_key(key: str | None, place: Path, field: str) -> None:
+    if not key or key.startswith("agent:"):
+        return
+    try:
+        local_path(key, is_input=True)
+    except NotLocal as error:
+        raise ParameterError.of(place, field, error.message, error.hint) from None

@@ -36,3 +36,19 @@ def test_unknown_settings_are_refused_with_their_line(tmp_path: Path, monkeypatc
         (3, "notify", "expected a string, got a number"),
     ]
     assert error.value.problems[0].hint == "did you mean key?"
+
+
+@pytest.mark.parametrize("key", ["$HOME/key", "~no-such-user/key", "s3://keys/mine"])
+def test_a_signing_key_is_a_local_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, key: str) -> None:
+    (tmp_path / "settings.yml").write_text(f"signing:\n  key: {key}\nnotify: /bin/true\n")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv(settings.FILE, "~/settings.yml")
+    monkeypatch.delenv(settings.KEY, raising=False)
+    assert settings.load().notify == "/bin/true"
+    with pytest.raises(ParameterError, match=r"signing\.key"):
+        settings.signing()
+    monkeypatch.setenv(settings.KEY, key)
+    with pytest.raises(ParameterError, match=settings.KEY):
+        settings.signing()
+    monkeypatch.setenv(settings.KEY, "agent:SHA256:abc")
+    assert settings.signing().key == "agent:SHA256:abc"
