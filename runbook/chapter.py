@@ -312,7 +312,7 @@ class Chapter(metaclass=OpensParameterFile):
                 self._terms = self._supervisor.terms(self.number)
                 self._terms.refuse_edits(self.site)
             self._keep_facts()
-            self._using_kept_facts(self._examine)
+            self._examine()
         except Exception as error:
             if isinstance(error, RunbookError):
                 self._record_end(Outcome.FAILED, reason=str(error))
@@ -530,7 +530,8 @@ class Chapter(metaclass=OpensParameterFile):
 
     def _keep_facts(self) -> None:
         """Open the cache on the rollout's facts; without these, if all sections only read, and run without a pause."""
-        if self._supervisor is not None and self._terms.shares_facts:
+        is_borrowed = self._scope.span is not None and self._scope.notebook != self.number  # by a user's notebook
+        if self._supervisor is not None and self._terms.shares_facts and not is_borrowed:
             self._shared_facts = SharedFacts(self._supervisor)
             cache.open(self._shared_facts, for_apply=self.may_act)
         elif is_batch() and not self.may_act and (self.number.isdecimal() or self._expects_reads):

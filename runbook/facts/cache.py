@@ -102,7 +102,7 @@ class FactCache:
         self._is_for_apply = for_apply
 
     def close(self) -> None:
-        """Drop all facts, also for the other chapters: from now on each reading asks its host."""
+        """Drop all facts, also for later chapters: from now on each reading asks its host."""
         store = self.store
         self.leave()
         if store is not None:

@@ -11,6 +11,7 @@ import socket
 import socketserver
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -148,6 +149,18 @@ class Supervisor:
 
 class _Server(socketserver.ThreadingUnixStreamServer):
     request_queue_size = socket.SOMAXCONN  # all hosts of a wave ask for the lock at once
+
+    def __init__(self, address: str, handler: type[socketserver.BaseRequestHandler]) -> None:
+        self._pool = ThreadPoolExecutor(socket.SOMAXCONN, "supervisor")
+        super().__init__(address, handler)
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        """Answer in an idle thread if there is one: a rollout asks for facts hundreds of times for each host."""
+        self._pool.submit(self.process_request_thread, request, client_address)
+
+    def server_close(self) -> None:
+        super().server_close()
+        self._pool.shutdown()
 
 
 @contextlib.contextmanager

@@ -12,12 +12,13 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook.errors import DeploymentFailed
-from runbook.facts import Missing
+from runbook.facts import Found, Missing
 from runbook.facts.images import InspectedImage
 from runbook.facts.system import ProgramPath
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change
+from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps import App
@@ -77,7 +78,8 @@ def without_nc(hosts: Hosts) -> list[str]:
 
 def can_run_clock(hosts: Hosts, image: str) -> bool:
     """Return whether an image has the programs that `clock` needs. As in Mesos, its entry point is replaced."""
-    if any(isinstance(answer, Missing) for answer in hosts.ask(InspectedImage(image)).values()):
+    require_fresh_facts()
+    if not all(isinstance(answer, Found) for answer in hosts.ask(InspectedImage(image)).values()):
         return False  # `docker run` would pull it, from Docker Hub if its name has no registry
     outputs = hosts.run(f"docker run --rm --entrypoint /bin/sh {quote(image)} -c 'date; sleep 0'")
     return all(output.ok for output in outputs.values())

@@ -25,6 +25,8 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.modes import Status
 from runbook.rollout.notebooks import Notebook
+from runbook.rollout.resuming.interval import Span
+from runbook.rollout.resuming.scope import Scope
 from runbook.rollout.side_by_side import SHIPPED, is_shipped
 from runbook.rollout.supervision import Terms, supervising
 from runbook.site import Site
@@ -143,6 +145,19 @@ def test_an_apply_does_not_fail_because_of_a_kept_fact() -> None:
         return "passed"
 
     assert opened("apply").do(work) == "passed"
+
+
+def test_the_guards_at_the_opening_of_an_apply_read_afresh(monkeypatch: pytest.MonkeyPatch) -> None:
+    read = []
+    monkeypatch.setattr(Practice, "examine_site", lambda chapter: read.append(chapter.text()))
+    opened("apply")
+    assert read == ["new"]
+
+
+@pytest.mark.parametrize(("notebook", "text"), [("1", "old"), ("9", "new")])
+def test_a_chapter_shares_facts_only_in_its_own_notebook(notebook: str, text: str) -> None:
+    with mock.patch.dict(os.environ, Scope(span=Span(), notebook=notebook).environment()):
+        assert opened("apply").do(Practice.text) == text
 
 
 def test_an_apply_reads_afresh_outside_its_sections() -> None:
