@@ -17,7 +17,8 @@ import filelock
 
 from runbook._released.locks import SiteNameLock
 from runbook.concurrency import poll, run_concurrently
-from runbook.errors import LockHeld, RecordError
+from runbook.errors import LockHeld, LockUnavailable, RecordError
+from runbook.paths import NotLocal, local_path
 from runbook.rollout.locks.holder import Holder, lock_held
 from runbook.site import Site
 
@@ -152,7 +153,10 @@ def _directory() -> Path:
 
     It has no sticky bit: with one, Linux (fs.protected_regular) and filelock 4 refuse files that another user left.
     """
-    shared = Path(os.environ.get(VARIABLE, "/run/lock"))
+    try:
+        shared = local_path(os.environ.get(VARIABLE) or "/run/lock", is_input=True)
+    except NotLocal as error:
+        raise LockUnavailable(f"{VARIABLE}: {error.message}", error.hint) from None
     directory = (shared if os.access(shared, os.W_OK) else Path(tempfile.gettempdir())) / "runbook-locks"
     with contextlib.suppress(OSError):  # not ours, or not creatable: locking a file reports it
         directory.mkdir(exist_ok=True)

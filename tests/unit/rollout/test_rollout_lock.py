@@ -19,7 +19,7 @@ import pytest
 from kazoo.exceptions import ConnectionLoss, LockTimeout
 from needs import needs_root
 
-from runbook.errors import LockHeld
+from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import lock_notes
 from runbook.remote import serving
 from runbook.remote.presence import Presence
@@ -362,3 +362,10 @@ def test_silent_ensemble_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.M
         (note,) = notes_of(Site.parse(text, tmp_path / "site.yml"))
     assert "does not answer" in note
     assert time.monotonic() - began < 30  # two sessions, on a busy machine
+
+
+@pytest.mark.parametrize("text", ["$HOME/locks", "nas:/srv/locks"])
+def test_a_directory_of_locks_that_is_no_local_path_is_refused(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    monkeypatch.setenv("RUNBOOK_LOCKS", text)
+    with pytest.raises(LockUnavailable, match=r"^RUNBOOK_LOCKS: "):
+        lock_files._directory()
