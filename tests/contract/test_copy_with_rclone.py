@@ -113,6 +113,16 @@ def test_damage_does_not_reach_the_copy_of_a_store_without_proofs(store: Store) 
     assert copy_of(store).backup(backup.id).faults() == {}
 
 
+def test_a_damaged_file_that_no_backup_here_uses_does_not_replace_its_copy(store: Store) -> None:
+    old = made(store, 2, database=WHOLE)
+    made(store, 1, database=WHOLE)
+    run(store, COPY)
+    store.blobs.path(old.entry("database/content").stored).write_text("damaged")
+    shutil.rmtree(old.directory)
+    run(store, COPY, status=1)
+    assert copy_of(store).backup(old.id).faults() == {}
+
+
 def test_the_copy_loses_what_is_listed_and_nothing_while_any_site_lacks_a_file(store: Store) -> None:
     other = made(store, 3, site="other", database=WHOLE)
     old, new = (made(store, days, database=WHOLE) for days in (2, 1))
