@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NoReturn
+from unittest import mock
 from unittest.mock import patch
 
 import pandas as pd
@@ -27,6 +28,7 @@ from runbook.errors import (
     ParameterError,
     TunnelFailed,
 )
+from runbook.facts import Found, Missing, Unknown
 from runbook.records import closing, journal, record
 from runbook.records.history import History
 from runbook.remote.hosts import Hosts, Output
@@ -554,7 +556,15 @@ def test_a_full_cluster_gets_no_temporary_app(cluster: Cluster, monkeypatch: pyt
     assert "mem: 32 needed" in result.outcome.text
 
 
-def test_the_temporary_container_needs_a_declared_image(cluster: Cluster) -> None:
+@pytest.mark.parametrize("image", [Missing(), Unknown("no answer")], ids=repr)
+def test_an_image_that_docker_might_pull_is_not_run(image: object) -> None:
+    hosts = mock.Mock(Hosts, ask=lambda fact: {"node1": image})
+    assert not temporary.can_run_clock(hosts, "base:1")
+    hosts.run.assert_not_called()
+
+
+def test_the_temporary_container_needs_a_declared_image(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Hosts, "ask", lambda self, fact: {host.name: Found("the image") for host in self})
     assert cluster.open("apply", {}, kind=DockerHosts).run().verdict is Verdict.NOT_EVALUATED
     images = f"images: {{base: {{tag: 'base:1', file: b.tar, sha256: '{SHA}'}}}}\n"
     chapter = cluster.open("apply", {}, kind=DockerHosts, more=images)
