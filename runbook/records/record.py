@@ -44,8 +44,10 @@ _claims: dict[Path, int] = {}  # records that this process writes, with the file
 
 
 def new_name(site: str) -> str:
-    """Return a name for a record of a site: the time in UTC, the site, and a random id. Names sort by time."""
-    return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{site}-{secrets.token_hex(3)}"
+    """Return a name for a record of a site: the time in UTC, the site, and an id. A site's names sort by time."""
+    now = datetime.now(UTC)
+    milliseconds = now.microsecond // 1000  # first in the id, so that `last` is right within a second too
+    return f"{now:%Y%m%dT%H%M%SZ}-{site}-{milliseconds:03x}{secrets.randbits(12):03x}"
 
 
 def begin(

@@ -7,7 +7,9 @@ import json
 import os
 import subprocess
 from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from sample_records import begin, chapter, full, invoke, section, small, write
@@ -301,3 +303,11 @@ def test_list_includes_open_and_unreadable_records(tmp_path: Path) -> None:
     assert second[:3] == [closed.name, "plan", "died"]
     assert third[:4] == [still_open.name, "apply", "(not", "closed)"]
     assert still_open.name not in invoke("list", tmp_path, "--outcome", "died").stdout
+
+
+def test_the_records_of_one_second_sort_by_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    moments = (datetime(2026, 12, 31, microsecond=1000 * count, tzinfo=UTC) for count in range(1000))
+    monkeypatch.setattr(record, "datetime", SimpleNamespace(now=lambda zone: next(moments)))
+    names = [record.new_name("lab") for _ in range(1000)]
+    assert names == sorted(names)
+    assert all(map(record.NAME.fullmatch, names))
