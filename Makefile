@@ -48,9 +48,10 @@ ALL_PROGRAMS = $(QUICK_PROGRAMS) $(SERVERS) $(CHROMIUM) shellcheck busybox:busyb
 	createrepo_c:createrepo-c rpmbuild:rpm ip:iproute2 unshare:util-linux
 
 # Passes on the output of a rollout, whose last line is its record. It outlives Ctrl-C, after which that line still comes.
+# Hints go to standard error, because scripts read that last line.
 define with_report
 { trap '' INT; record=; while IFS= read -r line; do printf '%s\n' "$$line"; record=$$line; done; \
-	[ ! -f "$$record/report.html" ] || printf '\nreport: %s\n' "$$record/report.html"; }
+	[ ! -f "$$record/report.html" ] || printf '\nreport: %s\n' "$$record/report.html" >&2; }
 endef
 
 .PHONY: help
@@ -97,7 +98,7 @@ lab: lab-prerequisites environment ## the rehearsal cluster on this machine
 .PHONY: rollout
 rollout: lab ## roll out every chapter on the lab and leave a record in outputs/
 	@$(BIN)/runbook rollout $(SITE) --mode $(MODE) $(if $(filter $(abspath $(SITE)),$(abspath $(LAB_SITE))),--yes) | $(with_report)
-	@echo "next:   $(BIN)/runbook status $(SITE)"
+	@echo "next:   $(BIN)/runbook status $(SITE)" >&2
 
 .PHONY: check
 check: environment ## formatting, lint, types, import layers, declared dependencies, dead code

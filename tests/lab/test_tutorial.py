@@ -88,9 +88,14 @@ def outcome(record: Path) -> str:
 def test_the_tutorial(terminal: Terminal, site: Site) -> None:
     (rollout,), (path, status), (damage, verify), (plan,), (repair,), (touch, gated), (lab,), own, (check,) = BLOCKS
 
-    record = terminal.record(rollout)
+    def roll_out() -> Path:
+        *_, report, following = terminal.enter(rollout).splitlines()
+        assert following.endswith(status)
+        return (terminal.checkout / report.removeprefix("report: ")).parent
+
+    record = roll_out()
     if Journal.of(record).steps("changed"):  # otherwise this was the second rollout of the shared cluster already
-        record = terminal.record(rollout)
+        record = roll_out()
     assert (record / "report.html").is_file()
     assert Journal.of(record).steps("changed").keys() == set()
 

@@ -123,7 +123,8 @@ def test_rollout_ends_with_its_report(tmp_path: Path, status: int) -> None:
     write_program(tmp_path / "bin", "runbook", f"mkdir 'a b'; touch 'a b/report.html'; echo 'a b'; exit {status}")
     done = run_make(tmp_path, "-o", "lab", "rollout")
     following = "" if status else "next:   bin/runbook status parameters/lab.yml\n"
-    assert done.stdout == f"a b\n\nreport: a b/report.html\n{following}"
+    assert done.stdout == "a b\n"
+    assert done.stderr.partition("make: ")[0] == f"\nreport: a b/report.html\n{following}"
     assert bool(done.returncode) == bool(status)
 
 
