@@ -20,6 +20,8 @@ from soak.bank.schedule import Restore, Round
 from rehearsal.waiting import until
 
 CHECKOUT = Path(__file__).parents[3]
+WITH_CTRL_C = ("env", "--default-signal=INT")
+"""If the tests run in the background, their commands would ignore SIGINT."""
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +43,7 @@ def test_a_restore_that_a_signal_ends_names_what_it_has_replaced(bank: host.Host
 
     def start(*words: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
-            [str(Path(sys.executable).with_name("runbook")), *words],
+            [*WITH_CTRL_C, str(Path(sys.executable).with_name("runbook")), *words],
             cwd=tmp_path,
             env=os.environ | {host.PASSWORD: bank.password},
             stdin=subprocess.DEVNULL,
