@@ -38,24 +38,24 @@ class RestoreStanding:
     command: str
     follows_changes: bool = False
 
-    def changes(self, most: int) -> Iterator[str]:
-        """Yield what is known of each part, with up to `most` names in a line."""
+    def changes(self, most: int, run: str = "this run") -> Iterator[str]:
+        """Yield what is known of each part, with up to `most` names in a line. `run` is what to call the run."""
         for part in self.parts:
             if part not in self.attempt.parts:
-                yield f"{part}: not changed by this run"
+                yield f"{part}: not changed by {run}"
             elif part == DATABASE:
-                yield from (f"{part}: {text}" for text in self._database_changes(most))
+                yield from (f"{part}: {text}" for text in self._database_changes(most, run))
             elif part in self.attempt.ended:
                 yield f"{part}: its restore has ended"
             else:
                 yield f"{part}: may be partly restored"
 
-    def _database_changes(self, most: int) -> Iterator[str]:
+    def _database_changes(self, most: int, run: str) -> Iterator[str]:
         items = self.attempt.items
         if items is None:
             yield "unknown which tables were replaced"
         elif not self.attempt.has_changed(DATABASE):
-            yield "no table was replaced by this run"
+            yield f"no table was replaced by {run}"
         else:
             for change, verb in _VERBS.items():
                 if names := sorted(item for item in items if items[item] is change):

@@ -86,7 +86,7 @@ class Undo:
             attempt = run.attempt
             standing = RestoreStanding(attempt, attempt.path(Store(run.root)), attempt.parts, self._command)
             texts = [f"the restore of {attempt.backup}, begun at {attempt.started:%Y-%m-%d %H:%M} UTC, was interrupted"]
-            texts += standing.changes(10)
+            texts += standing.changes(10, "that run")
             if steps := UndoOrder([run], BackupSelection(), attempt.parts).steps:
                 texts.append(f"what it overwrote is saved as {', and '.join(steps)}")
             note("; ".join(texts))
