@@ -49,8 +49,9 @@ def test_daemons_have_the_flags_of_the_document(lab: Lab, ask: Ask, site: Site) 
 
 def test_log_lines_reach_their_file_after_a_rotation(lab: Lab, ask: Ask) -> None:
     node, log = lab.nodes[0], "/var/log/mesos/mesos-master.log"
-    ask(node, "logrotate -f /etc/logrotate.d/mesos; logger -t 'mesos-master[1]' 'after the rotation'")
-    wait_for(lambda: ask(node, f"grep -s 'after the rotation' {log} || true"))
+    ask(node, "logrotate -f /etc/logrotate.d/mesos")
+    write = "logger -t 'mesos-master[1]' 'after the rotation'"  # until rsyslog has handled SIGHUP, it uses the old file
+    wait_for(lambda: ask(node, f"{write}; grep -s 'after the rotation' {log} || true"))
     assert ask(node, f"grep -c 'Joining the ZK group' {log}.1") != "0"
     assert ask(node, "grep -ls 'after the rotation' /var/log/messages /var/log/syslog || true") == ""
 

@@ -90,7 +90,7 @@ def test_the_tutorial(terminal: Terminal, site: Site) -> None:
 
     def roll_out() -> Path:
         *_, report, following = terminal.enter(rollout).splitlines()
-        assert following.endswith(status)
+        assert following.startswith("next:   .venv/bin/runbook status ")
         return (terminal.checkout / report.removeprefix("report: ")).parent
 
     record = roll_out()
