@@ -83,7 +83,7 @@ $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
 
 .PHONY: lab-prerequisites
 lab-prerequisites:
-	@$(dir $(realpath $(firstword $(MAKEFILE_LIST))))rehearsal/prerequisites.sh
+	@$(dir $(firstword $(MAKEFILE_LIST)))rehearsal/prerequisites.sh
 
 # The first prerequisite of each target that destroys what the user has on the lab.
 .PHONY: new-nodes
