@@ -22,6 +22,8 @@ from .scheduler import Scheduler
 from .web import LEADER, NO_CACHE, SERVER, Answer, challenge, forward, jetty_error, message, with_headers
 
 RETRIES, PAUSE = 10, 0.25  # attempts of a request to find the leader, and seconds between them
+LEVELS = {"warn": logging.WARNING, "error": logging.ERROR, "off": logging.CRITICAL + 1}
+"""The values of `--logging_level` that drop INFO lines. An unknown one means debug (DebugConf.scala, logback)."""
 
 log = logging.getLogger(__name__)
 
@@ -70,7 +72,7 @@ class Daemon:
             self._term[0].stop()
             self._term = None
         if leads:
-            log.info("Elected: %s", self.address)
+            log.info("Elected: %s" if LATER else "Elected (Leader Interface): %s", self.address)
             webui = f"http://{self.address}"
             scheduler = Scheduler(self.flags, self._store, self._masters, webui, self._election)
             self._term = scheduler, Api(scheduler, self.flags, self.address)
@@ -114,7 +116,7 @@ def main() -> None:
     flags = flag_tables.load()
     logging.basicConfig(
         stream=sys.stdout,
-        level=logging.INFO,
+        level=LEVELS.get((flags.get("logging_level") or "").lower(), logging.INFO),
         format="[%(asctime)s] %(levelname)s %(message)s (%(name)s:%(threadName)s)",
     )
     logging.getLogger("kazoo").setLevel(logging.WARNING)

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
-from ..common.releases import MARATHON
+from ..common.releases import LATER, MARATHON
 
 VERSION = MARATHON
 
@@ -126,7 +126,24 @@ def load() -> Flags:
         print("\n".join(f"  --{name} <arg>" for name in sorted(VALUES)))
         print("\n".join(f"  --[disable_]{name}" for name in sorted(SWITCHES)))
         sys.exit(0)
+    _check_values(flags)
     return flags
+
+
+def _check_values(flags: Flags) -> None:
+    """End the process for a value that Marathon refuses.
+
+    Sources, at 1.1.1: Main.scala:28, MarathonConf.scala:157 and ZookeeperConf.scala:50.
+    """
+    if not LATER and flags.number("zk_session_timeout") >= 2**31 - 1:
+        sys.exit("java.lang.IllegalArgumentException: requirement failed: ZooKeeper timeout too large!")
+    roles = {role.strip() for role in (flags.get("default_accepted_resource_roles") or "*").split(",")}
+    if others := roles - {"*", flags.get("mesos_role")}:
+        problem = "--default_accepted_resource_roles contains roles for which we will not receive offers"
+        sys.exit(f"java.lang.IllegalArgumentException: requirement failed: {problem}: {', '.join(sorted(others))}")
+    if flags.get("zk_compression_threshold") and flags.number("zk_compression_threshold") < 0:
+        value = flags["zk_compression_threshold"]
+        _leave(f"Validation failure for 'zk_compression_threshold' option parameters: {value}")
 
 
 def _leave(problem: str) -> NoReturn:

@@ -145,6 +145,9 @@ class Election(threading.Thread):
                 f"{self._directory}/{self._prefix}", self._address.encode(), ephemeral=True, sequence=True
             )
             self._member = created.rpartition("/")[2]
+            if not LATER:
+                log.info("Using HA and therefore offering leadership")
+                log.info("Set group member ID to %s", self._member)
             names = self._members()
         for name in names:
             try:

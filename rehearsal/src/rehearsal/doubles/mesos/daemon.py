@@ -41,9 +41,14 @@ class Address:
 def open_log(program: str, flags: Flags, lines: tuple[int, int]) -> Log:
     """Open the log of a daemon, and write its build and version.
 
-    `lines` are the line numbers in Mesos' main.cpp where these two messages are logged.
+    `lines` are the line numbers in Mesos' main.cpp where these two messages are logged. An unknown level ends
+    the process (`initialize` in src/logging/logging.cpp, 0.28.0 and 1.11.0).
     """
-    log = Log(program, flags.get("log_dir"), flags["logging_level"])
+    level = flags["logging_level"]
+    if level not in ("INFO", "WARNING", "ERROR"):
+        possible = "Possible values for 'logging_level' flag are:  'INFO', 'WARNING', 'ERROR'."
+        leave(f"'{level}' is not a valid logging level. {possible}")
+    log = Log(program, flags.get("log_dir"), level, flags.is_true("quiet"))
     log.info(f"main.cpp:{lines[0]}", f"Build: {BUILD['build_date']} by {BUILD['build_user']}")
     log.info(f"main.cpp:{lines[1]}", f"Version: {BUILD['version']}")
     return log

@@ -236,7 +236,9 @@ class Flags:
         try:
             if flag in ("port", "quorum", "max_slave_ping_timeouts"):
                 int(value)
-            elif re.fullmatch(rf"\d+({'|'.join(SECONDS)})", self._known[flag] or ""):
+            elif flag == "gc_disk_headroom":
+                float(value)
+            elif flag == "offer_timeout" or re.fullmatch(rf"\d+({'|'.join(SECONDS)})", self._known[flag] or ""):
                 duration(value)
         except ValueError as error:
             raise FlagError(f"Failed to load flag '{flag}': Failed to load value '{value}': {error}") from None

@@ -20,7 +20,8 @@ SEVERITIES = ("INFO", "WARNING", "ERROR", "FATAL")
 class Log:
     """The log of a daemon. `place` is the file and line of Mesos' source that logs the message."""
 
-    def __init__(self, program: str, directory: str | None = None, level: str = "INFO") -> None:
+    def __init__(self, program: str, directory: str | None = None, level: str = "INFO", quiet: bool = False) -> None:
+        self._quiet = quiet
         self._program = program
         self._directory = Path(directory) if directory else None
         self._threshold = SEVERITIES.index(level)
@@ -56,8 +57,9 @@ class Log:
         now = datetime.now()
         line = f"{severity[0]}{now:%m%d %H:%M:%S.%f} {threading.get_native_id():5d} {place}] {message}\n"
         with self._lock:
-            sys.stderr.write(line)
-            sys.stderr.flush()
+            if severity == "FATAL" or not self._quiet:
+                sys.stderr.write(line)
+                sys.stderr.flush()
             if self._directory:
                 for lower in SEVERITIES[self._threshold : rank + 1]:
                     file = self._files.get(lower) or self._open(self._directory, lower, now)

@@ -498,6 +498,8 @@ def main() -> None:
     if flags.seconds("slave_reregister_timeout") < 600:
         value = flags["slave_reregister_timeout"]
         leave(f"Invalid value '{value}' for --slave_reregister_timeout: Must be at least 10mins")
+    if flags.get("offer_timeout") and flags.seconds("offer_timeout") <= 0:  # src/master/master.cpp:677 of 0.28.0
+        leave(f"Invalid value '{flags['offer_timeout']}' for --offer_timeout: Must be greater than zero.")
     if flags.get("zk") is not None:
         if flags.get("quorum") is None:
             leave("Need to specify --quorum for replicated log based registry when using ZooKeeper")

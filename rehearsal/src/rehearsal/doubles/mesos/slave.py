@@ -429,6 +429,17 @@ def _proto_value(name: str, value: object) -> str:
     return f"{value:.10g}" if isinstance(value, float) else str(value)
 
 
+def _check_ranges(flags: Flags) -> None:
+    """End the process for a value that `Slave::initialize` refuses (src/slave/slave.cpp, 0.28.0 and 1.11.0)."""
+    if flags.seconds("registration_backoff_factor") > 60:
+        value = flags["registration_backoff_factor"]
+        leave(f"Invalid value '{value}' for --registration_backoff_factor: Must be less than 1mins")
+    if not 0 <= float(flags["gc_disk_headroom"]) <= 1:
+        leave(f"Invalid value '{flags['gc_disk_headroom']}' for --gc_disk_headroom. Must be between 0.0 and 1.0.")
+    if flags["recover"] not in ("reconnect", "cleanup"):
+        leave(f"Unknown option for 'recover' flag {flags['recover']}")
+
+
 def main() -> None:
     """Run mesos-slave with the flags in `sys.argv`."""
     program = "mesos-agent" if LATER else "mesos-slave"
@@ -454,6 +465,7 @@ def main() -> None:
             f"Failed to create a containerizer: Could not create DockerContainerizer: Failed to create docker: {error}"
         )
     log.info("main.cpp:328", "Starting Mesos slave")
+    _check_ranges(flags)
     try:
         slave = Slave(flags, log)
     except ResourceError as error:
