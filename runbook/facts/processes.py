@@ -144,6 +144,7 @@ class ProcessDetails(HostProcess):
 
     user, uid: its effective user. program, directory: its executable and working directory, if they may be read.
     open_files: its soft limit. in_container: one that cannot be inspected counts as the host's.
+    stamped: the mtime of its directory in /proc, which the kernel sets at the first access; 0 if it is unknown.
     """
 
     arguments: tuple[str, ...] = field(default=(), repr=False)
@@ -155,6 +156,7 @@ class ProcessDetails(HostProcess):
     cgroups: str = ""
     open_files: str = ""
     in_container: bool = False
+    stamped: float = field(default=0.0, compare=False)
 
     @property
     def command(self) -> str:
@@ -233,6 +235,7 @@ def _details(pid: int, paths: FoundPaths) -> FactAnswer[ProcessDetails]:
         cgroups="".join(paths.texts(f"{root}/cgroup")),
         open_files=limit[1] if limit else "",
         in_container=place is not None and place != own_place,
+        stamped=paths.files[f"{root}/."].modified,
     )
     return Found(details)
 

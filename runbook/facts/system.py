@@ -177,7 +177,7 @@ class ClockReading:
 
     @property
     def booted(self) -> float:
-        """When the host started, by its present clock. Setting the clock moves this too."""
+        """When the host started at the latest, by its present clock. Setting the clock moves this too."""
         return self.now - self.uptime
 
     def time_of(self, ticks: int) -> float:
@@ -189,17 +189,19 @@ class Clock(SingleFact[ClockReading]):
     """The clocks of the host."""
 
     program = "the clock"
-    # On a busy host the shell may be suspended between the two clocks, which would make a process seem older.
+    # The uptime is rounded down, and on a busy host `date` runs long after it was read. Both make the boot seem later,
+    # never earlier, so the best sample is that with the earliest boot. One within a tick of the uptime is enough.
     script = """\
 for _ in 1 2 3 4 5 6 7 8 9; do
-  read -r before _ < /proc/uptime; now=$(date +%s.%N) || exit; read -r uptime _ < /proc/uptime
-  [ "$before" != "$uptime" ] || break
+  read -r before _ < /proc/uptime; date "+%s.%N $before" || exit; read -r after _ < /proc/uptime
+  [ "$before" != "$after" ] || break
 done
-echo "$now $uptime"; exec getconf CLK_TCK"""
+exec getconf CLK_TCK"""
 
     def read(self, fetched: Fetched) -> ClockReading:
-        now, uptime, hertz = fetched.out.split()
-        return ClockReading(float(now), float(uptime), int(hertz))
+        *samples, hertz = fetched.out.splitlines()
+        readings = [ClockReading(float(now), float(uptime), int(hertz)) for now, uptime in map(str.split, samples)]
+        return min(readings, key=lambda reading: reading.booted)
 
 
 @dataclass(frozen=True)

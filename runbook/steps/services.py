@@ -25,6 +25,9 @@ from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
 
+_SAME_CLOCK = 1.0
+"""Seconds by which two readings of one moment may differ unless the clock was set between them."""
+
 _UNTIL_BOOT = "enabled-runtime"
 """The UnitFileState after `systemctl enable --runtime`, whose links are gone after the next boot."""
 
@@ -59,8 +62,16 @@ def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], p
 
 
 def started_at(host: HostFacts, process: HostProcess) -> float:
-    """Return when a process started, in seconds since 1970. Setting the host's clock moves that, but no file's time."""
-    return host.need(Clock()).time_of(process.started)
+    """Return the latest moment at which a process can have started, in seconds since 1970.
+
+    So a file that was written before the start is never newer. The kernel counts the start in ticks since the boot,
+    which leaves about 20 ms open. systemd accesses /proc/PID at once, and that stamps it by the clock of the files.
+    Setting the host's clock moves the result, but no file's time.
+    """
+    latest = host.need(Clock()).time_of(process.started + 1)
+    if isinstance(process, ProcessDetails) and latest - _SAME_CLOCK < process.stamped < latest:
+        return process.stamped
+    return latest
 
 
 def _outdated(files: Sequence[str]) -> tuple[str, str]:

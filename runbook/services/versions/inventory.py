@@ -22,6 +22,7 @@ from runbook.services.versions.docker_package import docker_packages, installed_
 from runbook.services.versions.table import Component
 from runbook.site import HostParameters, Role, Site
 from runbook.steps.installing import installed_as
+from runbook.steps.services import started_at
 
 PACKAGED: Mapping[Role, Component] = {
     "mesos_master": Component.MESOS,
@@ -134,7 +135,7 @@ class HostVersions:
             if component not in installed:
                 continue
             running[role] = installed[component]
-            started = host.need(Clock()).time_of(processes[pid].started)
+            started = started_at(host, processes[pid])
             if installed[component] != UNREADABLE and host.need(packages[component]).installed > started:
                 running[role] = library[0].removesuffix(".so") if library and component is Component.MESOS else EARLIER
                 outdated.add(role)

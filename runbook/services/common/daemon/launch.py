@@ -29,6 +29,7 @@ from runbook.services.common.daemon import unit_file
 from runbook.services.common.daemon.hiding import hidden_arguments, hidden_variables, shown
 from runbook.services.common.daemon.named_files import NamedFiles
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
+from runbook.steps.services import started_at
 
 _UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
 """The places of units, by precedence."""
@@ -214,7 +215,7 @@ class LaunchQuery:
             return Launch(self.unit, "", None, start, files, False, changed, absent, manager, paths)
         arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
         process = DaemonProcess(running.pid, running.user, arguments, environment, owner, running.open_files)
-        started = host.need(Clock()).time_of(running.started)
+        started = started_at(host, running)
         newer = frozenset(path for path, moment in changed.items() if moment > started)
         unchanged = bool(owner) and not newer
         return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager, paths, newer)

@@ -188,8 +188,6 @@ class Cluster:
             (root / name).mkdir(parents=True)
         self.calls = root / "calls"
         write_program(root / "bin", "zkServer.sh", f'echo "$1" >> {self.calls}; exit 1\n')
-        # The start of a process is known only to 10 ms: a file that was written just before may seem newer.
-        os.utime(root / "bin" / "zkServer.sh", (time.time() - 60,) * 2)
         hosts = [
             {"name": name, "address": server.address, "roles": ["zookeeper"], "ssh": {"port": server.port}}
             for name, server in fleet.servers.items()
