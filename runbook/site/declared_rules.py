@@ -86,7 +86,6 @@ _DOCKER_TYPES = (
     (dict, "a mapping", "log-opts default-ulimits runtimes features"),
     (str, "a string", "log-level log-driver storage-driver data-root graph bip bridge fixed-cidr userns-remap group"),
 )
-_LOG_LEVELS = ("debug", "info", "warn", "error", "fatal")
 
 _EXCLUSIVE: Mapping[DaemonRole, tuple[tuple[str, str], ...]] = {
     "mesos_master": (("modules", "modules_dir"), ("authenticate", "authenticate_frameworks")),
@@ -182,6 +181,4 @@ def _wrong_json(name: str, value: Any) -> Refusal | None:
             return type_mismatch(expected, value), f"write {expected}, or Docker does not start"
     if name == "log-opts" and not all(isinstance(item, str | None) for item in value.values()):
         return "Docker does not start unless these values are strings", "put numbers and switches in quotes"
-    if name == "log-level" and value not in _LOG_LEVELS:
-        return f"unknown value {value!r}", f"known: {', '.join(_LOG_LEVELS)}"
     return None

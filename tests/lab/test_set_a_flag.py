@@ -117,3 +117,21 @@ def test_the_guide(
         operate(chapter, declaring("removed", None, None))
         wait_for(lambda: is_settled(site))
     assert values() == before
+
+
+@pytest.mark.parametrize(
+    ("chapter", "field", "level"),
+    [(2, "mesos.master.flags", "WARNING"), (3, "mesos.slave.flags", "WARNING"), (4, "marathon.flags", "warn")],
+)
+def test_a_daemon_without_info_lines_is_applied_and_verified(
+    chapter: int, field: str, level: str, site: Site, operate: Operate, tmp_path: Path
+) -> None:
+    file = changed(site.file, tmp_path, **nested(field, {"logging_level": level}))
+    try:
+        assert operate(chapter, file).steps("changed")
+        verified = operate(chapter, file, "verify")
+        assert not verified.steps("would change", "failed")
+        assert not [check for check in verified.having("check") if check["evaluated"] and not check["holds"]]
+    finally:
+        operate(chapter, changed(site.file, tmp_path, **nested(field, {"logging_level": None})))
+        wait_for(lambda: is_settled(site))

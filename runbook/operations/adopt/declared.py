@@ -1,7 +1,8 @@
 """The settings that have no parameter of their own: `flags` and `settings`, and the names that are left to others.
 
 A value is written for the site if every host with the role has it, and otherwise for each host that has it. So no
-rollout changes a host, not even one that could not be read.
+rollout changes a host, not even one that could not be read. A setting that waits for a restart is only reported: to
+declare or allow it would make that restart due.
 """
 
 from __future__ import annotations
@@ -9,19 +10,20 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from runbook.findings import Finding, Severity
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section
 from runbook.operations.adopt.survey import DaemonSurvey
 from runbook.secrets.recognition import may_hold_secret
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.zookeeper import settings as zookeeper
-from runbook.services.zookeeper.config import foreign_properties, foreign_settings
+from runbook.services.zookeeper.config import DIRECTORIES, foreign_properties, foreign_settings
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import why_refused
 from runbook.site.schema import SiteParameters
 
 _DESCRIBED = ("https_port", "disable_http")
 """The flags of Marathon that parameters of the same name describe, and that the runbook leaves to others."""
-_NOTE = "found, but their values are not written: secret, computed on the host, not in force, or unknown to the runbook"
+_NOTE = "found, but their values are not written: secret, computed on the host, or unknown to the runbook"
 
 
 def declare(draft: Draft, role: DaemonRole) -> None:
@@ -31,7 +33,10 @@ def declare(draft: Draft, role: DaemonRole) -> None:
     *place, field = DECLARED_IN[role][0].split(".")
     section = _section(draft.data, place)
     allowed = list(section.get(f"allowed_{field}", ()))
-    allowed += sorted({name for host in hosts for name in _left(draft, host, role, values[host.name])} - set(allowed))
+    left = {name for host in hosts for name in _left(draft, host, role, values[host.name])}
+    waiting = {name for host in hosts for name in _waiting(host, role)}
+    allowed += sorted(left - waiting - set(allowed))
+    draft.findings += [_not_in_force(host, role) for host in hosts if _waiting(host, role)]
     if allowed:
         usual = _usual_settings() if role == "zookeeper" else ()
         section[f"allowed_{field}"] = [*usual, *allowed]
@@ -44,6 +49,22 @@ def declare(draft: Draft, role: DaemonRole) -> None:
     for host, own in values.items():
         if rest := {name: value for name, value in own.items() if name not in section[field]}:
             _section(draft.entry(host), DECLARED_IN[role][1].split(".")[:-1])[field] = rest
+
+
+def _waiting(host: ClusterHost, role: DaemonRole) -> tuple[str, ...]:
+    """Return the names of the further settings that a daemon's files have, and its process is known to lack."""
+    if role != "zookeeper":
+        return host.daemon(role).waiting
+    member = host.member
+    reported = member.report.flags if member.report else {}
+    written = foreign_settings(member.config, DIRECTORIES, member.config.servers)
+    return tuple(key for key, value in written.items() if value.isdecimal() and reported.get(key, value) != value)
+
+
+def _not_in_force(host: ClusterHost, role: DaemonRole) -> Finding:
+    evidence = f"{role}: the next start activates {', '.join(_waiting(host, role))}"
+    hint = f"undo that edit, or declare the value in {DECLARED_IN[role][0]} and read the plan"
+    return Finding(host.name, "a setting is not in force", evidence, hint, Severity.WARNING)
 
 
 def _section(data: Section, names: list[str]) -> Section:
@@ -61,7 +82,7 @@ def _values(host: ClusterHost, role: DaemonRole) -> dict[str, Any]:
     found = zookeeper.declarable(host.member.config) if role == "zookeeper" else _found(host.daemon(role))
     process, values = host.process(role), {}
     for name, value in found.items():
-        if may_hold_secret(name, value):
+        if may_hold_secret(name, value) or name in _waiting(host, role):
             continue
         is_path = isinstance(value, str) and value.startswith("/")
         on_host = process.host_path(value) if process and is_path else value

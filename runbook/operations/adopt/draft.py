@@ -176,8 +176,10 @@ class Draft:
         return most
 
     def drop_ins(self, unit: str) -> list[str]:
-        """Return the file names of a unit's drop-ins that no package installed, on any host."""
-        return sorted({name for survey in self.having().values() for name in survey.daemon(unit).drop_ins})
+        """Return the file names of a unit's drop-ins that no package installed, unless one is not in force yet."""
+        daemons = [survey.daemon(unit) for survey in self.having().values()]
+        waiting = {name for daemon in daemons for name in daemon.waiting_drop_ins}
+        return sorted({name for daemon in daemons for name in daemon.drop_ins} - waiting)
 
 
 def most_common(values: Sequence[Value]) -> Value | None:

@@ -64,7 +64,8 @@ class DaemonSurvey:
     """A daemon on one host: whether it runs, its flags, and its drop-ins that no package installed.
 
     `problem`: why the host does not show it. `report`: its own answer, if it was asked. `declarable`: its settings
-    that have no parameter of their own, as far as `flags` or `settings` may have them.
+    that have no parameter of their own, as far as `flags` or `settings` may have them. `waiting`, `waiting_drop_ins`:
+    the names of the further settings and of the drop-ins that only its next start activates.
     """
 
     running: bool = False
@@ -74,6 +75,8 @@ class DaemonSurvey:
     problem: str = ""
     report: DaemonAnswer | None = None
     declarable: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    waiting: tuple[str, ...] = ()
+    waiting_drop_ins: tuple[str, ...] = ()
 
     @classmethod
     def read(cls, step: PackagedDaemon, host: HostFacts) -> DaemonSurvey:
@@ -90,10 +93,15 @@ class DaemonSurvey:
             if step.unit_on(host).active in ("active", "activating", "reloading"):
                 daemon = replace(daemon, running=True)
             daemon = replace(daemon, drop_ins=tuple(file.name for file in step.foreign_drop_ins(host)))
+            if daemon.drop_ins and daemon.running:
+                daemon = replace(daemon, waiting_drop_ins=tuple(file.name for file in step.waiting_drop_ins(host)))
             if daemon.flags and daemon.is_known:
-                return replace(daemon, declarable=daemon.flags.declarable(host))
+                waiting = tuple(flag.variable or flag.name for flag in daemon.flags.waiting(frozenset()))
+                daemon = replace(daemon, waiting=waiting)  # also if the program cannot be asked for its flags
+                return replace(daemon, declarable=flags.declarable(host))
             if daemon.flags is None and daemon.running:
-                return replace(daemon, declarable=docker_settings.declarable(daemon_json(host)))
+                waiting = docker_settings.DaemonSettings.of(host).waiting_keys
+                return replace(daemon, declarable=docker_settings.declarable(daemon_json(host)), waiting=waiting)
             return daemon
         except StepFailed as error:
             return replace(daemon, problem=error.message)

@@ -40,8 +40,8 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
         ]
     text = f"{len(voting)} of {len(hosts)} log replicas vote ({', '.join(voting) or 'none'}), {needed} needed"
     hint = (
-        "start the other masters; restart any master whose startup is no longer in its mesos-master.INFO: "
-        f"{KEEP_QUORUM}"
+        "start the other masters; before Mesos 1.0, give them logging_level INFO; restart any master whose startup is "
+        f"no longer in its mesos-master.INFO: {KEEP_QUORUM}"
     )
     return CheckOutcome(len(voting) >= needed, text, hint=hint)
 

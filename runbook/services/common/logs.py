@@ -17,6 +17,7 @@ from runbook.facts.logs import JournalLines, LogEnd, MatchingLines
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.daemon.directories import DaemonDirectories
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.typed_table import whole_numbers
 from runbook.views.frames import pd
 from runbook.views.tables import Table
@@ -33,6 +34,17 @@ _NO_LOG = "nothing yet"
 
 def _path_on(host: HostFacts, directory: LogDirectory) -> str:
     return directory if isinstance(directory, str) else directory.on(host)[0]
+
+
+def level_on(host: HostFacts, directory: LogDirectory) -> str:
+    """Return the lowest level that a daemon logs; INFO for a plain path. Raises StepFailed.
+
+    Each start creates the file of that level anew (src/logging/logging.cpp of Mesos 0.28.0 and 1.11.0).
+    """
+    if isinstance(directory, str):
+        return "INFO"
+    flag = Flags.read(directory.source, host).effective.get("logging_level")
+    return flag.value if flag and flag.value in _LEVELS else "INFO"
 
 
 def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
@@ -130,10 +142,14 @@ Milestones = Mapping[str, re.Pattern[str]]
 
 @dataclass(frozen=True)
 class Reached:
-    """The milestones in one log, each with its detail; or the `problem` that kept the log from being read."""
+    """The milestones in one log, each with its detail; or the `problem` that kept the log from being read.
+
+    `is_logged`: False if the daemon's `logging_level` drops milestones, so that their absence shows nothing.
+    """
 
     details: Mapping[str, str]
     problem: str = ""
+    is_logged: bool = True
 
 
 def find_milestones(lines: Iterable[str], milestones: Milestones) -> dict[str, str]:
@@ -152,6 +168,8 @@ def reached_milestones(
     """Return the milestones found in each host's current log, by host name."""
 
     def read(host: HostFacts) -> Reached:
+        if (level := level_on(host, directory)) != "INFO":
+            return Reached({}, f"not logged with logging_level {level}", is_logged=False)
         lines = logged_lines(host, directory, program, milestones.values())
         if lines is None:
             return Reached({}, f"no {program}.INFO yet")
@@ -182,7 +200,7 @@ def logged_lines(
 ) -> tuple[str, ...] | None:
     """Return the lines of a program's current log that match a pattern; None if it has no log. Raises StepFailed."""
     expressions = tuple(as_extended(pattern.pattern) for pattern in patterns)
-    log = host.value(MatchingLines(f"{_path_on(host, directory)}/{program}.INFO", expressions))
+    log = host.value(MatchingLines(f"{_path_on(host, directory)}/{program}.{level_on(host, directory)}", expressions))
     return None if log is None else log.lines
 
 

@@ -1,4 +1,4 @@
-"""Write `docker.settings` to daemon.json, unless Docker would not start with them.
+"""Write `docker.settings` to daemon.json.
 
 Sources: dockerd's reference, 'Daemon configuration file'; its `--help` of 20.10.
 """
@@ -18,11 +18,10 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries
 from runbook.remote.engine.step import ANYTHING, Change, host_of
 from runbook.remote.ssh.state_directory import state_path
-from runbook.secrets import mask_data
 from runbook.services.common.daemon.costs import with_costs
-from runbook.services.common.daemon.settings import Setting, SettingChange
+from runbook.services.common.daemon.settings import SettingChange
 from runbook.services.docker.restart import QUERY, DockerRestart
-from runbook.services.docker.settings import DaemonSettings, key_of
+from runbook.services.docker.settings import DaemonSettings, key_of, setting_of
 from runbook.site.declared_rules import refused_pairs
 from runbook.site.errors import did_you_mean
 from runbook.steps.json_file import JsonMembers
@@ -80,7 +79,7 @@ class DeclaredDockerSettings(JsonMembers):
         elif not host.value(DirectoryEntries(current.root)):  # it has never run
             return edit
         changes = [
-            SettingChange(key, _setting(current.content.get(key), SETTINGS), _setting(desired.get(key), "settings"))
+            SettingChange(key, setting_of(current.content.get(key), SETTINGS), setting_of(desired.get(key), "settings"))
             for key in changed
             if not docker.settings.reports(key)  # the restart judges those by their value in use
         ]
@@ -92,20 +91,13 @@ class DeclaredDockerSettings(JsonMembers):
 
 
 def _require_keys(host: HostFacts, keys: Sequence[str]) -> None:
-    """Raise StepFailed for a key that the installed Docker lacks."""
+    """Raise StepFailed for a key without an option in the `--help` of the installed Docker. It may refuse others."""
     text = host.value(DaemonHelp())
     if text is None:
         raise StepFailed("Docker is not installed, so its settings cannot be checked", "apply section 5.1 first")
     known = {key_of(option) for option in re.findall(r"(?m)^ {1,8}(?:-\w, )?(--[\w-]+)", text)} - _WITHOUT_KEY
-    if "containerd-namespace" in known:  # 19.03 or later
-        known |= _WITHOUT_OPTION
+    known |= _WITHOUT_OPTION
     for key in keys:
         if key not in known:
             hint = did_you_mean(key, sorted(known)) or "remove it from `settings`"
             raise StepFailed(f"the installed Docker has no setting {key}, and would not start with it", hint)
-
-
-def _setting(value: object, origin: str) -> Setting | None:
-    if value is None:
-        return None
-    return Setting(value if isinstance(value, str) else json.dumps(mask_data(value)), origin)

@@ -26,7 +26,7 @@ from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.settings import DaemonSettings, key_of
+from runbook.services.docker.settings import DaemonSettings, key_of, with_waiting_keys
 from runbook.services.versions.routes import Hop
 from runbook.services.versions.table import VersionRange
 
@@ -110,6 +110,8 @@ class DockerRestart:
                 f"correct {place} or the files that it names; or drain the host, and restart Docker by hand",
             )
         change = self.settings.activated_by(change)
+        if "restart" in change.actions:
+            change = with_waiting_keys(change, self.host, self.declared or {})
         if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
             return change.with_gate(ACTIVATE, f"the restart activates {_text(gained)}, which the runbook did not set")
         return change

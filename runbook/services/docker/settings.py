@@ -24,12 +24,15 @@ from runbook.facts.lines import facts
 from runbook.facts.units import Unit
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change, host_of
-from runbook.services.common.daemon.costs import Cost, cost_of, with_costs
+from runbook.secrets import mask_data
+from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
 from runbook.services.common.daemon.flags import ACTIVATE
+from runbook.services.common.daemon.loaded_file import loaded_file
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.docker.client import SETTINGS
 from runbook.site.declared_rules import why_refused
 from runbook.steps.json_file import merge_patch
+from runbook.steps.services import started_at
 from runbook.steps.units import ReportOnlyStep
 
 _REPORTED = {
@@ -91,7 +94,7 @@ class DaemonSettings:
         """Read a host. Raises FactUnknown, unless only Docker does not answer."""
         daemon = docker_daemon(host)
         flags = dict(daemon_options(daemon.arguments if daemon else ()))
-        settings = cls({}) if "--config-file" in flags else cls._of_file(text_of(host, SETTINGS) or "", declared or {})
+        settings = cls({}) if "--config-file" in flags else cls.of_file(text_of(host, SETTINGS) or "", declared or {})
         if daemon is None:
             return settings
         content = settings.content
@@ -117,7 +120,8 @@ class DaemonSettings:
         return replace(settings, waiting=waiting, reported=reported)
 
     @classmethod
-    def _of_file(cls, text: str, declared: Mapping[str, Any]) -> DaemonSettings:
+    def of_file(cls, text: str, declared: Mapping[str, Any]) -> DaemonSettings:
+        """Read the text of a daemon.json, without comparing it with a daemon."""
         try:
             content = json.loads(text.removeprefix("\ufeff").strip() or "{}")
         except json.JSONDecodeError as error:
@@ -135,6 +139,11 @@ class DaemonSettings:
     def reports(self, key: str) -> bool:
         """Return whether the value of a key in the file was compared with the value in use."""
         return key in self.content and _REPORTED.get("data-root" if key == "graph" else key) in self.reported
+
+    @property
+    def waiting_keys(self) -> tuple[str, ...]:
+        """The keys of the file whose values are known not to be in use."""
+        return tuple(key for key in self.content if _REPORTED_AS.get(key, key) in self.waiting)
 
     @property
     def due(self) -> dict[str, tuple[str, str]]:
@@ -179,6 +188,40 @@ class DaemonSettings:
             return change
         consequence = f"the restart activates {self} of {SETTINGS}, which the runbook did not write"
         return replace(change, diff=change.diff + before_after(self.foreign)).with_gate(ACTIVATE, consequence)
+
+
+def setting_of(value: object, origin: str) -> Setting | None:
+    """Return a value of daemon.json as masked text."""
+    if value is None:
+        return None
+    return Setting(value if isinstance(value, str) else json.dumps(mask_data(value)), origin)
+
+
+def with_waiting_keys(restart: Change, host: HostFacts, declared: Mapping[str, Any]) -> Change:
+    """Return a restart behind the gates of the unreported keys that others wrote after Docker started.
+
+    `DeclaredDockerSettings` has judged those that the runbook writes. Raises StepFailed as `with_costs` does.
+    """
+    daemon = docker_daemon(host)
+    if daemon is None or "--config-file" in dict(daemon_options(daemon.arguments)):
+        return restart
+    current = _unreported(text_of(host, SETTINGS) or "")
+    loaded = loaded_file(host, SETTINGS, started_at(host, daemon))
+    if loaded is None:
+        staying = [key for key, value in current.items() if declared.get(key, value) == value]
+        return with_possible_costs(restart, "docker", staying, f"{SETTINGS} is newer than the process")
+    former = _unreported(loaded.text)
+    changes = [
+        SettingChange(key, setting_of(former.get(key), SETTINGS), setting_of(current.get(key), SETTINGS))
+        for key in sorted((former.keys() | current.keys()) - declared.keys())
+        if former.get(key) != current.get(key)
+    ]
+    return with_costs(restart, "docker", changes)
+
+
+def _unreported(text: str) -> dict[str, Any]:
+    settings = DaemonSettings.of_file(text, {})
+    return {key: settings.content[key] for key in settings.unreported}
 
 
 def _configured(content: dict[str, Any], root: str) -> dict[str, str]:

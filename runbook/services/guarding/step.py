@@ -40,9 +40,10 @@ class JudgedStep(Step):
         if isinstance(self.judge, Service | CommandService):
             self.judge = replace(self.judge, restart_if_newer=(*self.judge.restart_if_newer, _REQUEST))
         if isinstance(self.judge, ConfiguredDaemon):  # a flag whose file the step watches is not foreign to it
-            files = (path.rpartition("/") for path in self.step.activates)
-            names = {name.removeprefix("?") for parent, _, name in files if parent == self.judge.flags.directory}
-            self.judge = replace(self.judge, allowed=self.judge.allowed | names)
+            directory = self.judge.flags.directory
+            files = sorted(path for path in self.step.activates if path.rpartition("/")[0] == directory)
+            names = {path.rpartition("/")[2].removeprefix("?") for path in files}
+            self.judge = replace(self.judge, allowed=self.judge.allowed | names, watched=tuple(files))
 
     @property
     def label(self) -> str:

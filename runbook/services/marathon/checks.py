@@ -317,12 +317,28 @@ class Instances:
                 yield Finding("", FOREIGN, address, hint)
 
 
+def join_times(site: Site) -> dict[str, float | None]:
+    """Return when the instance on each host joined the election; None for the working leader. Raises ServiceError."""
+    instances = Instances.ask(site)
+    hosts = {view.address: name for name, view in instances.views.items()}
+    times: dict[str, float | None] = {}
+    with session_of(site) as zookeeper:
+        for member in instances.members:
+            if member.address in hosts and (znode := zookeeper.exists(f"{instances.path}/{member.znode}")):
+                times[hosts[member.address]] = znode.created
+    if instances.leader:
+        times[instances.leader] = None
+    return times
+
+
 def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = None) -> CheckOutcome:
     """Check that another instance can take over from the one on `host`. `hosts`: all with the role."""
     instances = instances or Instances.ask(hosts.site)
     running = hosts.only(*(member.name for member in hosts if member.name in instances.answering))
-    if instances.leader == host.name and not (successors := stalls.none_stalled(running)).holds:
-        return successors
+    if instances.leader == host.name:
+        successors = stalls.none_stalled(running, lambda: join_times(hosts.site))
+        if not successors.holds:
+            return successors
     return instances.can_spare(host.name)
 
 

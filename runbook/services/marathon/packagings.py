@@ -1,4 +1,4 @@
-"""The packagings of Marathon, and its flags by version.
+"""The packagings of Marathon, and the names of its flags.
 
 Sources: Marathon's bin/marathon-framework; `Main.scala`; the options in `src/main/scala` at its tags from 1.1.1 to
 1.10.26, and `--help` of 1.1.1. They are listed here because the start script does not support `--help`.
@@ -22,68 +22,55 @@ OPTIONS = "/usr/share/marathon/conf/application.ini"
 _COMMAND_PREFIX = "MARATHON_CMD_"
 
 _FLAGS = {
-    ((1, 1), (2,)): """
-        ±checkpoint ±ha ±metrics ±store_cache ±zk_compression ?disable_http access_control_allow_origin assets_path
-        decline_offer_duration default_accepted_resource_roles enable_features env_vars_prefix
-        event_stream_max_outstanding_messages executor failover_timeout framework_name hostname http_address
-        http_credentials http_max_concurrent_requests http_port http_realm https_address https_port
-        internal_store_backend launch_queue_request_timeout launch_token_refresh_interval launch_tokens
-        leader_proxy_connection_timeout leader_proxy_read_timeout local_port_max local_port_min logging_level master
-        max_actor_startup_time max_apps max_parallel_status_updates max_queued_root_group_updates
-        max_queued_status_updates mesos_authentication_principal mesos_authentication_secret_file mesos_leader_ui_url
-        mesos_role mesos_user min_revive_offers_interval offer_matching_timeout on_elected_prepare_timeout plugin_conf
-        plugin_dir reconciliation_initial_delay reconciliation_interval scale_apps_initial_delay scale_apps_interval
-        ssl_keystore_password ssl_keystore_path task_launch_confirm_timeout task_launch_timeout
-        task_operation_notification_timeout task_reservation_timeout task_tracker_request_timeout
-        task_update_request_timeout webui_url zk zk_compression_threshold zk_max_versions zk_session_timeout zk_timeout
+    (1, 3, 6): "kill_retry_max",
+    (1, 4): "?enable_metrics ?enable_tracing marathon_store_timeout max_tasks_per_offer_cycle",
+    (1, 5): """
+        artifact_store event_subscriber http_endpoints http_event_callback_slow_consumer_timeout
+        http_event_request_timeout max_tasks_per_offer ±tracing
     """,
-    ((1, 1), (1, 4)): "?enable_metrics ?enable_tracing marathon_store_timeout max_tasks_per_offer_cycle",
-    ((1, 1), (1, 5)): """
-        ±tracing artifact_store event_subscriber http_endpoints http_event_callback_slow_consumer_timeout
-        max_tasks_per_offer
-    """,
-    ((1, 1), (1, 8)): "reporter_datadog reporter_graphite save_tasks_to_launch_timeout",
-    ((1, 1), (1, 9)): "±revive_offers_for_new_apps revive_offers_repetitions",
-    ((1, 1, 2), (1, 6)): "task_lost_expunge_gc",
-    ((1, 1, 2), (2,)): "task_lost_expunge_initial_delay task_lost_expunge_interval zk_max_node_size",
-    ((1, 1, 4), (2,)): "mesos_heartbeat_failure_threshold mesos_heartbeat_interval",
-    ((1, 3), (1, 3, 6)): "kill_retry_max",
-    ((1, 3), (1, 5)): "http_event_request_timeout",
-    ((1, 3), (2,)): """
-        ±http_compression ±mesos_authentication ?leader_proxy_ssl_ignore_hostname default_network_name
-        group_manager_request_timeout kill_chunk_size kill_retry_timeout leader_election_backend logstash
-        mesos_authentication_secret sentry sentry_tags
-    """,
-    ((1, 4), (2,)): "±internal_version_caching max_instances_per_offer zk_connection_timeout zk_max_concurrency",
-    ((1, 5), (1, 8)): "metrics_averaging_window",
-    ((1, 5), (2,)): """
-        ±suppress_offers app_info_module_execution_context_size backup_location
-        default_info_service_execution_context_size deployment_manager_request_timeout draining_seconds
-        gpu_scheduling_behavior group_manager_execution_context_size max_concurrent_marathon_health_checks
-        max_parallel_offers max_queued_offers max_running_deployments mesos_bridge_name
-        scheduler_actions_execution_context_size storage_execution_context_size zk_operation_base_retry_sleep_ms
-        zk_operation_max_retries
-    """,
-    ((1, 6), (2,)): """
-        deprecated_features leader_proxy_max_open_connections storage_compaction_interval
-        storage_compaction_scan_batch_size
-    """,
-    ((1, 7), (2,)): """
-        ±maintenance_mode ±metrics_datadog ±metrics_histogram_reservoir_reset_periodically ±metrics_prometheus
-        ±metrics_statsd group_versions_cache_size metrics_datadog_api_key metrics_datadog_host metrics_datadog_port
-        metrics_datadog_protocol metrics_datadog_transmission_interval_ms
-        metrics_histogram_reservoir_highest_trackable_value metrics_histogram_reservoir_resetting_chunks
+    (1, 6): "task_lost_expunge_gc",
+    (1, 8): "metrics_averaging_window reporter_datadog reporter_graphite save_tasks_to_launch_timeout",
+    (1, 9): "±revive_offers_for_new_apps revive_offers_repetitions",
+    (2,): """
+        accepted_resource_roles_default_behavior access_control_allow_origin app_info_module_execution_context_size
+        assets_path backup_location ±checkpoint decline_offer_duration default_accepted_resource_roles
+        default_info_service_execution_context_size default_network_name deployment_manager_request_timeout
+        deprecated_features ?disable_http draining_seconds enable_features env_vars_prefix
+        event_stream_max_outstanding_messages executor failover_timeout framework_name gpu_scheduling_behavior
+        graceful_shutdown_timeout group_manager_execution_context_size group_manager_request_timeout
+        group_versions_cache_size ±ha hostname http_address ±http_compression http_credentials
+        http_max_concurrent_requests http_port http_realm https_address https_port instance_tracker_num_parallel_loads
+        instance_tracker_num_parallel_updates instance_tracker_update_queue_size internal_store_backend
+        ±internal_version_caching kill_chunk_size kill_retry_timeout launch_queue_request_timeout
+        launch_token_refresh_interval launch_tokens leader_election_backend leader_proxy_connection_timeout
+        leader_proxy_max_open_connections leader_proxy_read_timeout ?leader_proxy_ssl_ignore_hostname local_port_max
+        local_port_min logging_level logstash ±maintenance_mode master max_actor_startup_time max_apps
+        max_concurrent_marathon_health_checks max_instances_per_offer max_parallel_offers max_parallel_status_updates
+        max_queued_offers max_queued_root_group_updates max_queued_status_updates max_running_deployments
+        ±mesos_authentication mesos_authentication_principal mesos_authentication_secret
+        mesos_authentication_secret_file mesos_bridge_name mesos_heartbeat_failure_threshold mesos_heartbeat_interval
+        mesos_leader_ui_url ±mesos_offer_constraints mesos_role mesos_user ±metrics ±metrics_datadog
+        metrics_datadog_api_key metrics_datadog_host metrics_datadog_port metrics_datadog_protocol
+        metrics_datadog_transmission_interval_ms metrics_histogram_reservoir_highest_trackable_value
+        ±metrics_histogram_reservoir_reset_periodically metrics_histogram_reservoir_resetting_chunks
         metrics_histogram_reservoir_resetting_interval_ms metrics_histogram_reservoir_significant_digits
-        metrics_name_prefix metrics_statsd_host metrics_statsd_port metrics_statsd_transmission_interval_ms
+        metrics_name_prefix ±metrics_prometheus ±metrics_statsd metrics_statsd_host metrics_statsd_port
+        metrics_statsd_transmission_interval_ms min_mesos_offer_constraints_update_interval min_revive_offers_interval
+        new_group_enforce_role offer_matching_timeout on_elected_prepare_timeout plugin_conf plugin_dir
+        reconciliation_initial_delay reconciliation_interval scale_apps_initial_delay scale_apps_interval
+        scheduler_actions_execution_context_size sentry sentry_tags ssl_keystore_password ssl_keystore_path
+        storage_compaction_interval storage_compaction_scan_batch_size storage_execution_context_size ±store_cache
+        ±suppress_offers task_launch_confirm_timeout task_launch_timeout task_lost_expunge_initial_delay
+        task_lost_expunge_interval task_operation_notification_timeout task_reservation_timeout
+        task_tracker_request_timeout task_update_request_timeout webui_url zk ±zk_compression zk_compression_threshold
+        zk_connection_timeout zk_max_concurrency zk_max_node_size zk_max_versions zk_operation_base_retry_sleep_ms
+        zk_operation_max_retries zk_session_timeout zk_timeout
     """,
-    ((1, 8), (2,)): """
-        instance_tracker_num_parallel_loads instance_tracker_num_parallel_updates instance_tracker_update_queue_size
-    """,
-    ((1, 9), (2,)): "accepted_resource_roles_default_behavior new_group_enforce_role",
-    ((1, 10), (2,)): "graceful_shutdown_timeout",
-    ((1, 11), (2,)): "±mesos_offer_constraints min_mesos_offer_constraints_update_interval",
 }
-"""The flags from a version on, and before another. `±x` is `--x` or `--disable_x`; `?x` is `--x` or nothing."""
+"""The flags by the version that removed them, because an upgrade cannot be taken back.
+
+Only a start shows whether a version has a flag yet. `±x` is `--x` or `--disable_x`; `?x` is `--x` or nothing.
+"""
 
 _TOGGLES, _BOOLEANS = (frozenset(re.findall(rf"[{mark}](\w+)", " ".join(_FLAGS.values()))) for mark in "±?")
 
@@ -111,13 +98,13 @@ class MarathonPackaging(FlagSource):
 
     @property
     def known(self) -> dict[str, bool]:
-        """Whether each flag of this version is a switch."""
-        words = " ".join(names for (since, before), names in _FLAGS.items() if since <= self.version < before)
+        """Whether each flag that this version may have is a switch."""
+        words = " ".join(names for removed, names in _FLAGS.items() if self.version < removed)
         return {word.lstrip("±?"): word[0] in "±?" for word in words.split()}
 
     @property
     def options(self) -> frozenset[str]:
-        """The flags of this version in all their spellings."""
+        """The `known` flags in all their spellings."""
         return frozenset({*self.known, *(f"disable_{name}" for name in _TOGGLES & self.known.keys())})
 
     def switches(self, host: HostFacts, launch: Launch) -> Mapping[str, bool] | None:

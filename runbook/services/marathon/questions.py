@@ -10,7 +10,7 @@ from runbook.causes import ClusterReading, question
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps import App, app_of
 from runbook.services.marathon.capacity import ClusterCapacity
-from runbook.services.marathon.checks import views_of
+from runbook.services.marathon.checks import join_times, views_of
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
 from runbook.services.marathon.rollback import rollback_command
 from runbook.services.mesos.questions import leader_state
@@ -27,6 +27,12 @@ def instance_views(cluster: ClusterReading) -> list[InstanceView]:
     timeouts = replace(TIMEOUTS, read=cluster.patience or TIMEOUTS.read)
     with Marathon.of(cluster.site, timeouts=timeouts) as marathon:
         return views_of(cluster.site, marathon)
+
+
+@question
+def joined(cluster: ClusterReading) -> dict[str, float | None]:
+    """Return when each standby joined the election (`join_times`). Raises ServiceError."""
+    return join_times(cluster.site)
 
 
 @question

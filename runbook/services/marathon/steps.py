@@ -245,7 +245,7 @@ class MarathonService(ConfiguredDaemon):
 
     def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}
-        return super()._runs_differently(host) | (stall if stalls.is_stalled(host) else {})
+        return super()._runs_differently(host) | (stall if stalls.logs_stall(host) else {})
 
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(host, pending)

@@ -24,6 +24,7 @@ import humanize
 from runbook.errors import EndpointUnreachable, RunbookError, ServiceError, TunnelFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import PathStatus
+from runbook.facts.system import Clock
 from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
@@ -39,6 +40,7 @@ from runbook.services.mesos.election import Election, MasterView, address_of, ju
 from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags
 from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.mesos.tables import attributes_text
+from runbook.services.mesos.weights import ignored_weights
 from runbook.site import HostParameters, Role, Site
 from runbook.views.frames import pd
 from runbook.views.tables import Table
@@ -54,6 +56,8 @@ REPLICA = {
     "votes": re.compile("Replica is in VOTING status|Successfully joined the Paxos group"),
 }
 """The lines in which a master logs the state of its replica."""
+COPYING = 30.0
+"""Seconds for which a new replica does not count as a voter, if neither a log nor a metric shows its state."""
 _START_OTHERS = "start the masters that do not run, and wait until the log of each, read over SSH, shows that it votes"
 
 
@@ -86,14 +90,30 @@ def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
 
     Such a master announces its replica at once, but does not vote. Source: `src/log/recover.cpp` of Mesos 0.28.0.
     A host whose log cannot be read is returned too. One without a log, or without such a line in it, is not: these
-    lines are from the start of the master, and the log may have been replaced since.
+    lines are from the start of the master, and the log may have been replaced since. A master whose
+    `logging_level` drops them is asked instead.
     """
+    log_dir = directories(site, MASTER, "log_dir")
+    members = {host.name: host for host in hosts}
 
     def is_copying(host: HostFacts) -> bool:
-        lines = logs.logged_lines(host, directories(site, MASTER, "log_dir"), MASTER, REPLICA.values())
+        if logs.level_on(host, log_dir) != "INFO":
+            return _may_be_copying(site, members[host.name], host)
+        lines = logs.logged_lines(host, log_dir, MASTER, REPLICA.values())
         return bool(lines and REPLICA["copies"].search(lines[-1]))
 
     return frozenset(host for host, copies in hosts.examine(is_copying).items() if copies is not False)
+
+
+def _may_be_copying(site: Site, member: HostParameters, host: HostFacts) -> bool:
+    """Judge a replica by its metric (src/log/log.cpp, from 1.0 on), or else by its age. Raises RunbookError."""
+    with MesosMaster.of(site, member) as master:
+        recovered = master.metrics().get("registrar/log/recovered")
+    if recovered is not None:
+        return not recovered
+    (work_dir,) = directories(site, MASTER, "work_dir").on(host)
+    lock = host.value(PathStatus(f"{replicated_log(work_dir)}/LOCK"))  # LevelDB creates it once, and never writes it
+    return lock is None or host.need(Clock()).now - lock.modified < COPYING
 
 
 def is_one_step(before: int, after: int) -> bool:
@@ -458,8 +478,8 @@ def masters_complete(site: Site, selected: Sequence[HostParameters] | None = Non
             if selected is None or host in selected
             for difference in flag_differences(master_flags(site, host), {**_detected(host), **master.flags()}, host)
         ]
-    if not differences:
-        return outcome
+        if not differences:
+            return ignored_weights(site, masters) or outcome
     hint = "run section 2.2.6 again, which restarts the master; if it was started by hand, find it with `ps`"
     return CheckOutcome(False, "; ".join(differences), outcome.table, hint)
 

@@ -105,6 +105,10 @@ class MesosMaster(_Daemon):
         flags: dict[str, str] = _object(self.endpoint.get("/master/flags"), "flags")["flags"]
         return flags
 
+    def weights(self) -> dict[str, float]:
+        """Return the weights in use, by role (Mesos 1.0 or later). Any other role has the weight 1."""
+        return {entry["role"]: entry["weight"] for entry in self.endpoint.get("/weights").json()}
+
     def cluster(self) -> ClusterState:
         """Return the state of the cluster from the leader, to which a standby of Mesos 1.0 or later redirects.
 

@@ -28,11 +28,13 @@ from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text
 from runbook.facts.logs import JournalLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
 from runbook.facts.units import NO_UNIT, Unit, UnitState
-from runbook.remote.engine.step import state_on
+from runbook.remote.engine.step import Change, state_on
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.start_script import UNKNOWN
+from runbook.services.common.daemon.steps import package_mark
 from runbook.services.common.daemon.writing import edits_for, seen_from
 from runbook.services.common.logs import logged_lines, output_of
 from runbook.services.common.versions import version_numbers
@@ -76,7 +78,9 @@ class Forecast:
     its Mesos is one that then ends Docker tasks.
     `has_destroyed`: whether the last start of the slave ended a task. `executors`: what the host shows to be running.
     `flags`: its flags, if they were read. `unit_ends_tasks`: whether systemd would end executors together with the
-    slave, because they are in the cgroup of its unit (KillMode in systemd.kill(5)).
+    slave, because they are in the cgroup of its unit (KillMode in systemd.kill(5)). `start`: the planned start, with
+    the gates of its settings. `refusal`: why that start is refused. `destructive`: whether the last start of any slave
+    ended a task.
     """
 
     host: str
@@ -94,6 +98,9 @@ class Forecast:
     executors: tuple[str, ...] = ()
     flags: Flags | None = field(default=None, compare=False, repr=False)
     unit_ends_tasks: bool = False
+    start: Change | None = field(default=None, compare=False, repr=False)
+    refusal: str = ""
+    destructive: bool = False
 
     @property
     def abandons_tasks(self) -> bool:
@@ -137,6 +144,8 @@ class Forecast:
         """What will happen, in a few words."""
         if self.problem:
             return f"unknown: {self.problem}"
+        if self.refusal:
+            return f"✗ refused: {self.refusal}"
         if self.needs_reset:
             return f"⚠ reset: {describe_loss(self.tasks)}"
         if not self.restarts:
@@ -146,7 +155,11 @@ class Forecast:
             return f"⚠ its registration is missing in its work_dir: {describe_loss(self.tasks, self.executors)}"
         if not self.slave_id:
             return "✓ registers for the first time"
-        if interruption := self.interruption():
+        interruption = self.interruption(self.destructive)
+        if self.start and self.start.gates:
+            consequences = "; ".join(filter(None, [self.start.consequence, interruption]))
+            return f"⚠ asks at {', '.join(self.start.gates)}: {consequences}"
+        if interruption:
             return f"⚠ {interruption}"
         if self.has_destroyed:
             return "⚠ restarts; its last restart ended tasks"
@@ -185,22 +198,20 @@ def forecasts(site: Site, hosts: Hosts) -> dict[str, Forecast]:
     live = {} if leader is None else live_tasks(leader)
     tasks = {slave_id: tuple(map(str, on_slave)) for slave_id, on_slave in live.items()}
     members = {host.name: host for host in hosts}
+    upgraded = awaiting_mesos(hosts)
 
     def foresee(facts: HostFacts) -> Forecast:
         host = members[facts.name]
         facts.load([*daemon(site, SLAVE, host).needed_facts, *WORKLOAD_FACTS, *_HOST_FACTS])
         state = _slave_state(site, host) if _runs(site, facts) else None
-        return forecast_host(site, host, facts, state, tasks)
+        return forecast_host(site, host, facts, state, tasks, upgraded=host.name in upgraded)
 
     made = [
         Forecast(name, problem=str(forecast)) if isinstance(forecast, Unknown) else forecast
         for name, forecast in hosts.examine(foresee).items()
     ]
-    upgraded = awaiting_mesos(hosts)
-    return {
-        item.host: replace(item, live=live.get(item.slave_id, ()), restarts=item.restarts or item.host in upgraded)
-        for item in made
-    }
+    destructive = any(item.has_destroyed for item in made)
+    return {item.host: replace(item, live=live.get(item.slave_id, ()), destructive=destructive) for item in made}
 
 
 def _unit(facts: HostFacts) -> UnitState:
@@ -234,16 +245,19 @@ def forecast_host(
     facts: HostFacts,
     state: State | None,
     tasks: Mapping[str, tuple[str, ...]] | None,
+    *,
+    upgraded: bool = False,
 ) -> Forecast:
     """Return the forecast for the slave of one host.
 
     `facts`: a reading of the host. `state`: the state that the slave reports; None if it does not
     answer. `tasks`: the descriptions of the tasks on each slave, by slave id; None if no master leads.
+    `upgraded`: whether its package will be replaced.
     """
     flags = None
     try:
         flags = Flags.read(flag_source(SLAVE, site), facts)
-        return _forecast(site, host, facts, state, tasks, flags)
+        return _forecast(site, host, facts, state, tasks, flags, upgraded)
     except RunbookError as error:
         return Forecast(host.name, docker=isinstance(facts[_DOCKER], Found), problem=error.message, flags=flags)
 
@@ -255,8 +269,9 @@ def _forecast(
     state: State | None,
     tasks: Mapping[str, tuple[str, ...]] | None,
     read: Flags,
+    upgraded: bool,
 ) -> Forecast:
-    work_dir, log_dir = directories(site, SLAVE, "work_dir", "log_dir").of(read)
+    (work_dir,) = directories(site, SLAVE, "work_dir").of(read)
     boot_file = f"{work_dir}/meta/boot_id"
     facts.load([LinkStatus(latest_path(work_dir)), FileText(boot_file)])
     docker, workload = facts.value(_DOCKER) is not None, MesosWorkload.read(facts)
@@ -267,16 +282,17 @@ def _forecast(
     stored, known_from = _registration(site, facts, read, work_dir, state) if slave_id else (None, "")
     read = replace(seen_from(site, host, read), hostname=stored.hostname if stored else None)
     try:
-        edits, is_refused = edits_for({**desired_slave(site, host, docker=docker), **read.declared}, read), False
-    except StepFailed:  # nothing is written, but a drain may still start the slave as it is
-        edits, is_refused = (), True
+        edits, refusal = edits_for({**desired_slave(site, host, docker=docker), **read.declared}, read), ""
+    except StepFailed as error:  # nothing is written, but a drain may still start the slave as it is
+        edits, refusal = (), error.message
     files, flags = _values(read), _values(read.after(edits))
-    is_written = any(files.get(edit.name) != flags.get(edit.name) for edit in edits)
+    written = [edit for edit in edits if files.get(edit.name) != flags.get(edit.name)]
     restarts = _unit(facts).load != "loaded" and not read.elsewhere
-    if not restarts and not is_refused:
+    if not restarts and not refusal:
         service = daemon(site, SLAVE, host)
         change = service.plan(state_on(facts, service))
-        restarts = is_written or (change is not None and not change.kept)
+        restarts = bool(written) or (change is not None and not change.kept)
+    restarts = restarts or upgraded
     if not slave_id:
         # A slave whose work_dir was cleared still runs under its id, and loses its tasks when it restarts.
         running_as = state.get("id") if state is not None and not latest else None
@@ -290,6 +306,43 @@ def _forecast(
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
     if _is_computed(flags):
         stored, known_from = None, ""
+    differences = _incompatibilities(facts, read, flags, stored, work_dir)
+    forecast = Forecast(
+        host.name,
+        slave_id,
+        restarts,
+        known_from,
+        tuple(differences),
+        work_dir,
+        docker,
+        lost,
+        unified_cgroup=_misreads_cgroups(site) and _has_unified_cgroup(facts),
+        has_destroyed=_has_destroyed(site, facts),
+        executors=workload.running(slave_id),
+        flags=read,
+        unit_ends_tasks=workload.has_executor_in(SLAVE) and _kills_cgroup(read),
+        refusal=refusal,
+    )
+    if refusal or not restarts or _unit(facts).load != "loaded":
+        return forecast
+    try:
+        return replace(forecast, start=_planned_start(site, host, facts, written))
+    except StepFailed as error:
+        return replace(forecast, refusal=error.message)
+
+
+def _planned_start(site: Site, host: HostParameters, facts: HostFacts, edits: Sequence[Edit]) -> Change | None:
+    """Plan the start or restart of a slave after these edits, with the step that will make it. Raises StepFailed."""
+    service = daemon(site, SLAVE, host, edits)
+    pending = frozenset({package_mark(service.package), *(edit.path for edit in edits)})  # the mark makes it due
+    return service.plan(state_on(facts, service), pending)
+
+
+def _incompatibilities(
+    facts: HostFacts, read: Flags, flags: Mapping[str, str], stored: SlaveInfo | None, work_dir: str
+) -> list[Incompatibility]:
+    """Return what keeps a slave from continuing its registration with `flags`."""
+    files = _values(read)
     differences = []
     if stored is not None:
         differences = incompatibilities(stored, SlaveInfo.desired(flags, Machine.read(facts, work_dir)))
@@ -302,21 +355,7 @@ def _forecast(
     if not same_value("work_dir", work_dir, next_work_dir):
         # in another work_dir a slave finds no registration and registers under a new id: its tasks are lost too
         differences.insert(0, Incompatibility("work_dir", work_dir, next_work_dir))
-    return Forecast(
-        host.name,
-        slave_id,
-        restarts,
-        known_from,
-        tuple(differences),
-        work_dir,
-        docker,
-        lost,
-        unified_cgroup=_misreads_cgroups(site) and _has_unified_cgroup(facts),
-        has_destroyed=_has_destroyed(site, facts, log_dir),
-        executors=workload.running(slave_id),
-        flags=read,
-        unit_ends_tasks=workload.has_executor_in(SLAVE) and _kills_cgroup(read),
-    )
+    return differences
 
 
 def _values(flags: Flags) -> dict[str, str]:
@@ -327,10 +366,10 @@ def _has_unified_cgroup(facts: HostFacts) -> bool:
     return re.search("(?m)^0::", facts.need(OWN_CGROUPS).text) is not None
 
 
-def _has_destroyed(site: Site, facts: HostFacts, log_dir: str) -> bool:
+def _has_destroyed(site: Site, facts: HostFacts) -> bool:
     if facts.value(PathStatus(ENDED_TASKS)) is not None:
         return True
-    return bool(logged_lines(facts, log_dir, site.mesos.slave_program, [DESTROYED]))
+    return bool(logged_lines(facts, directories(site, SLAVE, "log_dir"), site.mesos.slave_program, [DESTROYED]))
 
 
 def _is_computed(flags: Mapping[str, str]) -> bool:

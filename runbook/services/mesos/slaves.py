@@ -131,9 +131,9 @@ class RollingSlaves:
         read = partial(logs.logged_lines, directory=log_dir, program=program, patterns=[DESTROYED])
         lines = self.hosts.only(host.name).examine(read)[host.name]
         if isinstance(lines, Unknown):
-            return CheckOutcome(False, f"could not read {program}.INFO: {lines}")
+            return CheckOutcome(False, f"could not read the log of {program}: {lines}")
         if lines is None:
-            return CheckOutcome(False, f"could not read {program}.INFO: no {program}.INFO yet")
+            return CheckOutcome(False, f"could not read the log of {program}: it does not exist yet")
         destroyed = DESTROYED.findall("\n".join(lines))
         registrations = Registrations.ask(self.site)
         if registrations.cluster is None or host.name not in registrations.slaves:
@@ -143,7 +143,7 @@ class RollingSlaves:
         if not ended:
             return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before.live), 'task')} was lost")
         text = f"the restart of its slave ended {plural(len(ended), 'task')}: {'; '.join(map(str, ended))}"
-        hint = f"read {program}.INFO there; drain the other slaves before their restarts (drain_slaves)"
+        hint = f"read the log of {program} there; drain the other slaves before their restarts (drain_slaves)"
         return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
 
     def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
@@ -236,10 +236,12 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
     reached = logs.reached_milestones(
         hosts, directories(hosts.site, SLAVE, "log_dir"), mesos.slave_program, REGISTRATION
     )
-    unconfirmed = [host for host, log in reached.items() if "is registered" not in log.details]
+    unconfirmed = [host for host, log in reached.items() if log.is_logged and "is registered" not in log.details]
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
         return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there")
+    if silent := [host for host, log in reached.items() if not log.is_logged]:
+        return replace(outcome, text=f"{outcome.text}; the logging_level of {', '.join(silent)} drops that line")
     return CheckOutcome(True, f"{outcome.text}, and their logs confirm it", outcome.table)
 
 

@@ -20,6 +20,7 @@ from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_source import ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import Launch
 from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.settings import SECONDS
 from runbook.services.mesos.resources import parse_attributes, parse_resources
 
 COMMON = "/etc/default/mesos"
@@ -30,7 +31,6 @@ DEFAULT_PORTS = "ports:[31000-32000]"
 LISTS = ("attributes", "resources")
 """Flags of a slave that may also be set by a directory: each file in it is one entry, `file name:content`."""
 
-_SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "secs": 1, "mins": 60, "hrs": 3600, "days": 86400, "weeks": 604800}
 _BYTES = {unit: 1024**power for power, unit in enumerate(("B", "KB", "MB", "GB", "TB"))}
 
 
@@ -101,6 +101,7 @@ class MesosWrapper(FlagSource):
         return start.arguments[0] if start and is_named else self.unit
 
     def objection(self, host: HostFacts, launch: Launch, name: str, value: str) -> str:
+        """Ask `--help`. It precedes the checks of ranges, and in 1.x it hides errors: no objection proves nothing."""
         if value.startswith(("file://", "/")):  # Mesos would quote the file, which may hold a secret
             return ""
         usage = host.value(HelpText(self._program(launch), f"--{name}={value}")) or ""
@@ -148,7 +149,7 @@ def _with_ports(resources: str) -> str:
 def _meaning(text: str) -> object:
     """Return a duration in seconds, a size in bytes, and JSON or a number as its value."""
     amount = re.fullmatch(r"(\d+(?:\.\d+)?)([A-Za-z]+)", text.strip())
-    for kind, units in enumerate((_SECONDS, _BYTES)):
+    for kind, units in enumerate((SECONDS, _BYTES)):
         if amount and amount[2] in units:
             return kind, f"{float(amount[1]) * units[amount[2]]:.9g}"
     try:

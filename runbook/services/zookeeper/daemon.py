@@ -26,6 +26,7 @@ from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java,
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
 from runbook.services.zookeeper.restart import MemberRestart
 from runbook.services.zookeeper.running import RunningSettings
+from runbook.services.zookeeper.settings import with_waiting_keys
 from runbook.site import Site
 from runbook.steps import CommandService
 from runbook.steps.services import starts
@@ -157,6 +158,7 @@ class ManagedMember(MemberService):
         if "stop" not in change.actions:
             return replace(change, diff=change.diff + "".join(f"+foreign {file}\n" for file in changed))
         change = with_costs(change, "zookeeper", self._moved_data(files.member))
+        change = with_waiting_keys(change, files.member)
         waiting = [str(file) for file in changed if file.waits]
         comparison = self._compared(files, pending)
         waiting += [f"{setting} gets another value" for setting in comparison.changed]

@@ -12,7 +12,7 @@ from runbook.errors import ServiceError, StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, PathStatus, text_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.loaded_file import backup_at
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
@@ -23,7 +23,7 @@ from runbook.services.zookeeper.config import (
     server_lines,
     zoo_cfg_path,
 )
-from runbook.services.zookeeper.member import HostMember, entries
+from runbook.services.zookeeper.member import HostMember
 from runbook.site import HostParameters, Site
 from runbook.steps.services import file_times, started_at
 
@@ -105,19 +105,14 @@ class RunningMember:
 
 
 def _replaced_config(member: HostMember, moment: float) -> ZooCfg | None:
-    """Return the backup that was zoo.cfg at `moment`, if the runbook has replaced a list of members in it since.
-
-    A backup keeps the modification time of its original (`cp -p`); its own ctime is when the original was replaced.
-    """
+    """Return the backup that was zoo.cfg at `moment`, if the runbook has replaced a list of members in it since."""
     host, path = member.host, member.files.path
     current = host.value(FileText(path))
     is_original = current is not None and max(current.modified, current.changed) < moment
     if is_original or member.files.dynamic is not None:
         return None
-    for backup in host.existing(FileText(record.path + path) for record in entries(host, state_path("backup"))):
-        if backup.modified <= moment < backup.changed:
-            return ZooCfg.parse(backup.data, member.config.machine)
-    return None
+    backup = backup_at(host, path, moment)
+    return ZooCfg.parse(backup.data, member.config.machine) if backup else None
 
 
 def running_members(site: Site, hosts: Hosts) -> dict[str, RunningMember]:

@@ -1,10 +1,10 @@
-"""The keys of zoo.cfg that each version reads, and what a change of the declared ones costs.
+"""The keys of zoo.cfg that each version reads, and what a change of them costs.
 
 ZooKeeper turns a key that it does not know into the Java property `zookeeper.KEY`, so a mistyped one has no effect and
 causes no error. The lists have the keys of `QuorumPeerConfig` and the properties that the server reads.
 
-Sources: the server's code at 3.4.6, 3.4.10, 3.4.14, 3.5.5, 3.5.10, 3.6.0, 3.6.4, 3.7.2 and 3.8.4. A key stands under
-the first of these releases, or of its series, that has it.
+Sources: the server's code at each release from 3.4.6 to 3.7.2, and at 3.8.4. A key stands under the first stable
+release that has it, or under its series.
 """
 
 from __future__ import annotations
@@ -16,15 +16,17 @@ from fnmatch import fnmatchcase
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.remote.engine.step import Change
-from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.costs import with_costs, with_possible_costs
+from runbook.services.common.daemon.loaded_file import loaded_file
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.services.versions.table import VersionRange
-from runbook.services.zookeeper.config import DEFAULTS, ZooCfg, foreign_settings, same_path
+from runbook.services.zookeeper.config import DEFAULTS, DIRECTORIES, ZooCfg, foreign_settings, same_path
 from runbook.services.zookeeper.member import HostMember, is_directory
 from runbook.site import Site
 from runbook.site.declared_rules import why_refused
 from runbook.site.errors import did_you_mean
+from runbook.steps.services import started_at
 
 _KEYS = {
     (): """dataLogDir clientPortAddress maxClientCnxns minSessionTimeout maxSessionTimeout electionAlg syncEnabled
@@ -32,15 +34,18 @@ _KEYS = {
         globalOutstandingLimit preAllocSize snapCount skipACL serverCnxnFactory observer.syncEnabled authProvider.*
         superUser allowSaslFailedClients kerberos.removeHostFromPrincipal kerberos.removeRealmFromPrincipal kinit
         sasl.serverconfig security.auth_to_local jmx.log4j.disable""",
-    (3, 4, 10): "4lw.commands.whitelist fsync.warningthresholdms quorum.auth.* quorum.cnxn.threads.size",
-    (3, 4, 14): "tcpKeepAlive ipReachableTimeout",
+    (3, 4, 9): "fsync.warningthresholdms",
+    (3, 4, 10): "4lw.commands.whitelist quorum.auth.* quorum.cnxn.threads.size",
+    (3, 4, 11): "tcpKeepAlive ipReachableTimeout",
     (3, 5): """standaloneEnabled reconfigEnabled localSessionsEnabled localSessionsUpgradingEnabled secureClientPort
         secureClientPortAddress sslQuorum portUnification sslQuorumReloadCertFiles ssl.* admin.enableServer
         admin.serverAddress admin.serverPort admin.commandURL admin.idleTimeout commitProcessor.* nio.*
         datadir.autocreate extendedTypesEnabled emulate353TTLNodes snapshotSizeFactor leader.maxConcurrentSnapshot*
         X509AuthenticationProvider.superUser""",
-    (3, 5, 10): """client.portUnification electionPortBindRetry sessionRequireClientSASLAuth snapshot.trust.empty
-        jvm.pause.*""",
+    (3, 5, 6): "electionPortBindRetry snapshot.trust.empty",
+    (3, 5, 7): "client.portUnification",
+    (3, 5, 9): "sessionRequireClientSASLAuth",
+    (3, 5, 10): "jvm.pause.*",
     (3, 6): """observerMasterPort clientPortListenBacklog connectToLearnerMasterLimit metricsProvider.* multiAddress.*
         admin.portUnification audit.* closeSessionTxn.enabled commitLogCount connection_throttle_* db.autocreate
         digest.enabled enableEagerACLCheck ensembleAuthName fastleader.* flushDelay largeRequestMaxBytes
@@ -49,10 +54,11 @@ _KEYS = {
         observer.election.DelayMs observer.reconnectDelayMs observerMaster.sizeLimit pathStats.* quorumCnxnTimeoutMs
         request_stale_* request_throttle* snapSizeLimitInKb snapshot.compression.method txnLogSizeLimitInKb
         watchManagerName watcherClean*""",
-    (3, 6, 4): "admin.forceHttps learner.asyncSending",
-    (3, 7): """DigestAuthenticationProvider.digestAlg DigestAuthenticationProvider.enabled client.certReload
+    (3, 6, 3): "admin.forceHttps learner.asyncSending",
+    (3, 7): """DigestAuthenticationProvider.digestAlg DigestAuthenticationProvider.enabled
         clientTcpKeepAlive enforce.auth.* enforceQuota kerberos.canonicalizeHostNames leader.closeSocketAsync
         learner.closeSocketAsync throttled_op_wait_time""",
+    (3, 7, 2): "client.certReload",
     (3, 8): "oraclePath",
 }
 
@@ -103,8 +109,6 @@ class DeclaredKeys:
                 raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
         if edit is None or not changed:
             return edit
-        if changed.keys() & {"minSessionTimeout", "maxSessionTimeout"}:
-            _require_session_range(self.applied_to(config))
         member = HostMember(self.site, host)
         has_run = member.process is not None or is_directory(host, f"{member.data_dir}/version-2")
         self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
@@ -134,9 +138,29 @@ class DeclaredKeys:
                 raise StepFailed(message, "set zookeeper.version")
 
 
-def _require_session_range(config: ZooCfg) -> None:
-    """Raise StepFailed for a minimum above the maximum. ZooKeeper 3.4 takes a missing maximum for -1 here."""
-    least, most = (config.values.get(key, "-1") for key in ("minSessionTimeout", "maxSessionTimeout"))
-    if least.isdecimal() and not (most.isdecimal() and int(least) <= int(most)):
-        message = f"minSessionTimeout={least} needs a maxSessionTimeout that is not smaller"
-        raise StepFailed(message, "declare both in `settings`")
+def with_waiting_keys(restart: Change, member: HostMember) -> Change:
+    """Return a restart behind the gates of the keys that others wrote to zoo.cfg after the member started.
+
+    `DeclaredKeys` has judged those that the runbook writes. Raises StepFailed as `with_costs` does.
+    """
+    if member.process is None:
+        return restart
+    path, current = member.files.path, _further_keys(member.config)
+    own = next((host for host in member.site.hosts if host.name == member.host.name), None)
+    declared = member.site.declared(own, "zookeeper") if own else member.site.zookeeper.settings
+    loaded = loaded_file(member.host, path, started_at(member.host, member.process))
+    if loaded is None:
+        staying = [key for key, setting in current.items() if declared.get(key, setting.value) == setting.value]
+        return with_possible_costs(restart, "zookeeper", staying, f"{path} is newer than the process")
+    if loaded.path == path:
+        return restart
+    former = _further_keys(ZooCfg.parse(loaded.data))
+    keys = sorted((former.keys() | current.keys()) - declared.keys())
+    changes = [SettingChange(key, former.get(key), current.get(key)) for key in keys]
+    return with_costs(restart, "zookeeper", (change for change in changes if change.before != change.after))
+
+
+def _further_keys(config: ZooCfg) -> dict[str, Setting]:
+    """Return the keys that differ from their defaults. Directories and members have guards of their own."""
+    values = foreign_settings(config, (*DIRECTORIES, *config.groups), config.servers)
+    return {key: Setting(value, "zoo.cfg") for key, value in values.items()}

@@ -1,7 +1,8 @@
 """What a change of each setting costs. Every restart of a daemon is judged by this table.
 
-A setting is listed as a mere restart only if no value of it ends a task or leaves state behind. What is not listed
-asks at the gate `change-setting`.
+A cost belongs to the setting that a restart activates, whoever wrote it. A setting is listed as a mere restart only if
+no value with which the daemon runs ends a task, leaves state behind, or stops a leader from working. What is not listed
+asks at the gate `change-setting`. The table does not predict whether a daemon starts.
 
 Sources: Mesos' `src/{master,slave,logging}/flags.cpp`, docs/configuration/ and docs/agent-recovery.md (0.28 to 1.11);
 Marathon's `--help` of 1.1.1, its `*Conf.scala` and docs/command-line-flags.md; ZooKeeper's `QuorumPeerConfig` and
@@ -10,18 +11,19 @@ Administrator's Guide (3.4 to 3.8); dockerd's reference.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change
-from runbook.services.common.daemon.settings import SettingChange
+from runbook.services.common.daemon.settings import SECONDS, SettingChange
 from runbook.site.declared import DaemonRole
 
 UNLISTED = "change-setting"
-"""The gate before a restart that changes a setting which is not in the table."""
+"""The gate before a restart that changes a setting which is not in the table, or acts only in a leader."""
 
 INTERRUPT = "interrupt-tasks"
 """The gate before a change that ends running tasks."""
@@ -31,6 +33,7 @@ class Cost(Enum):
     """What the change of a setting costs."""
 
     RESTART = "a restart"
+    LEADER = "a risk for the leader"
     TASKS = "running tasks"
     IDENTITY = "the daemon's identity or state"
 
@@ -40,14 +43,32 @@ class CostRow:
     """Settings whose change has the same cost.
 
     `names`: separated by blanks; `*` matches any text. `effect`: what happens. `hint`: the way out of a refusal.
+    `unless`: whether a change from one value to another costs only the restart.
     """
 
     cost: Cost
     names: str
     effect: str = ""
     hint: str = ""
+    unless: Callable[[str, str], bool] | None = None
 
 
+def _only_adds(before: str, after: str) -> bool:
+    return set(before.split(",")) <= set(after.split(","))
+
+
+def _is_no_shorter(before: str, after: str) -> bool:
+    old, new = _seconds(before), _seconds(after)
+    return old is not None and new is not None and old <= new
+
+
+def _seconds(duration: str) -> float | None:
+    """Read a duration of Mesos, or one of Marathon, which is in milliseconds and has no unit."""
+    amount = re.fullmatch(rf"(\d+(?:\.\d+)?)({'|'.join(SECONDS)})?", duration)
+    return float(amount[1]) * SECONDS[amount[2] or "ms"] if amount else None
+
+
+_IN_LEADER = "it acts only in a leader, so a wrong value shows only after all standbys have it"
 _MESOS_LOGGING = CostRow(Cost.RESTART, "log_dir logging_level logbufsecs quiet external_log_file GLOG_*")
 
 _ZOOKEEPER = (
@@ -55,6 +76,7 @@ _ZOOKEEPER = (
     CostRow(Cost.RESTART, "clientPort maxClientCnxns clientPortListenBacklog globalOutstandingLimit"),
     CostRow(Cost.RESTART, "snapCount preAllocSize autopurge.purgeInterval autopurge.snapRetainCount"),
     CostRow(Cost.RESTART, "4lw.commands.whitelist admin.enableServer fsync.warningthresholdms"),
+    CostRow(Cost.LEADER, "leaderServes leader.*", _IN_LEADER),
     CostRow(
         Cost.IDENTITY,
         "dataDir dataLogDir",
@@ -72,10 +94,15 @@ _ZOOKEEPER = (
 _MASTER = (
     _MESOS_LOGGING,
     CostRow(Cost.RESTART, "ip hostname port cluster webui_dir zk_session_timeout"),
-    CostRow(Cost.RESTART, "allocation_interval offer_timeout weights framework_sorter user_sorter role_sorter"),
     CostRow(Cost.RESTART, "max_completed_frameworks max_completed_tasks_per_framework"),
     CostRow(Cost.RESTART, "max_unreachable_tasks_per_framework publish_per_framework_metrics"),
-    CostRow(Cost.RESTART, "registry_fetch_timeout registry_store_timeout slave_removal_rate_limit"),
+    CostRow(
+        Cost.LEADER,
+        "registry_fetch_timeout registry_store_timeout slave_removal_rate_limit allocation_interval offer_timeout "
+        "framework_sorter user_sorter role_sorter",
+        _IN_LEADER,
+    ),
+    CostRow(Cost.LEADER, "weights", "it acts only in a leader; from Mesos 1.0 on, weights in the registry override it"),
     CostRow(
         Cost.TASKS,
         "authenticate authenticate_frameworks authenticate_slaves authenticators credentials acls roles",
@@ -103,14 +130,26 @@ _MASTER = (
 
 _SLAVE = (
     _MESOS_LOGGING,
-    CostRow(Cost.RESTART, "executor_registration_timeout executor_shutdown_grace_period docker_stop_timeout"),
+    CostRow(Cost.RESTART, "executor_shutdown_grace_period docker_stop_timeout"),
     CostRow(Cost.RESTART, "gc_delay gc_disk_headroom disk_watch_interval container_disk_watch_interval"),
     CostRow(Cost.RESTART, "docker_remove_delay fetcher_cache_size fetcher_stall_timeout hadoop_home frameworks_home"),
     CostRow(Cost.RESTART, "registration_backoff_factor authentication_backoff_factor zk_session_timeout"),
     CostRow(Cost.RESTART, "max_completed_executors_per_framework oversubscribed_resources_interval"),
     CostRow(
         Cost.TASKS,
-        "containerizers isolation launcher runtime_dir cgroups_root cgroups_hierarchy systemd_enable_support "
+        "containerizers",
+        "the slave does not recover the tasks of a containerizer that it no longer has",
+        unless=_only_adds,
+    ),
+    CostRow(
+        Cost.TASKS,
+        "executor_registration_timeout",
+        "with a shorter time, the slave ends tasks that are still starting",
+        unless=_is_no_shorter,
+    ),
+    CostRow(
+        Cost.TASKS,
+        "isolation launcher runtime_dir cgroups_root cgroups_hierarchy systemd_enable_support "
         "image_providers image_provisioner_backend docker_socket docker_mesos_image",
         "the slave may not recover the containers that it started with the old value",
     ),
@@ -146,11 +185,20 @@ _MARATHON = (
     CostRow(Cost.RESTART, "event_subscriber http_endpoints event_stream_max_outstanding_messages"),
     CostRow(Cost.RESTART, "http_event_callback_slow_consumer_timeout http_max_concurrent_requests http_compression"),
     CostRow(Cost.RESTART, "http_realm leader_proxy_connection_timeout leader_proxy_read_timeout"),
-    CostRow(Cost.RESTART, "task_launch_timeout task_launch_confirm_timeout launch_tokens"),
-    CostRow(Cost.RESTART, "launch_token_refresh_interval max_tasks_per_offer max_instances_per_offer"),
-    CostRow(Cost.RESTART, "decline_offer_duration offer_matching_timeout min_revive_offers_interval"),
-    CostRow(Cost.RESTART, "revive_offers_repetitions reconciliation_initial_delay reconciliation_interval"),
-    CostRow(Cost.RESTART, "scale_apps_initial_delay scale_apps_interval zk_timeout zk_session_timeout"),
+    CostRow(Cost.RESTART, "zk_session_timeout"),
+    CostRow(
+        Cost.LEADER,
+        "launch_tokens launch_token_refresh_interval max_tasks_per_offer max_instances_per_offer "
+        "decline_offer_duration offer_matching_timeout min_revive_offers_interval revive_offers_repetitions "
+        "reconciliation_initial_delay reconciliation_interval scale_apps_initial_delay scale_apps_interval zk_timeout",
+        _IN_LEADER,
+    ),
+    CostRow(
+        Cost.TASKS,
+        "task_launch_timeout task_launch_confirm_timeout",
+        "with a shorter time, which is in milliseconds, Marathon kills tasks that are still starting",
+        unless=_is_no_shorter,
+    ),
     CostRow(
         Cost.TASKS,
         "failover_timeout",
@@ -207,6 +255,8 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
         "authenticators": "crammd5",
     },
     "mesos_slave": {
+        "containerizers": "mesos",
+        "executor_registration_timeout": "1mins",
         "isolation": "posix/cpu,posix/mem",
         "recover": "reconnect",
         "default_role": "*",
@@ -218,6 +268,8 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
     "marathon": {
         "framework_name": "marathon",
         "failover_timeout": "604800",
+        "task_launch_timeout": "300000",
+        "task_launch_confirm_timeout": "300000",
         "checkpoint": "true",
         "ha": "true",
     },
@@ -243,17 +295,29 @@ def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChang
     The caller leaves out a change only if a guard of its own has judged it, such as that of the masters' quorum.
     """
     for change in changes:
-        if _keeps_default(role, change):
-            continue
         row = row_of(role, change.name)
-        if row is None:
-            restart = restart.with_gate(UNLISTED, f"{change}: the runbook does not know what this change costs")
-        elif row.cost is Cost.TASKS:
-            restart = restart.with_gate(INTERRUPT, f"{change}: {row.effect}")
-        elif row.cost is Cost.IDENTITY:
+        if _is_harmless(role, row, change):
+            continue
+        if row and row.cost is Cost.IDENTITY:
             origin = f" ({change.after.origin})" if change.after else ""
             raise StepFailed(f"{change}{origin} is refused: {row.effect}", row.hint)
+        restart = _with_gate(restart, row, str(change))
     return restart
+
+
+def with_possible_costs(restart: Change, role: DaemonRole, names: Iterable[str], reason: str) -> Change:
+    """Return a restart behind the gates of settings that it may change. Nothing is refused on that suspicion."""
+    for name in sorted(names):
+        restart = _with_gate(restart, row_of(role, name), f"{name} may change, because {reason}")
+    return restart
+
+
+def _with_gate(restart: Change, row: CostRow | None, change: str) -> Change:
+    if row is None:
+        return restart.with_gate(UNLISTED, f"{change}: the runbook does not know what this change costs")
+    if row.cost is Cost.RESTART:
+        return restart
+    return restart.with_gate(INTERRUPT if row.cost is Cost.TASKS else UNLISTED, f"{change}: {row.effect}")
 
 
 def _listed_name(role: DaemonRole, name: str) -> str:
@@ -261,7 +325,11 @@ def _listed_name(role: DaemonRole, name: str) -> str:
     return name.replace("agent", "slave") if role in ("mesos_master", "mesos_slave") else name
 
 
-def _keeps_default(role: DaemonRole, change: SettingChange) -> bool:
+def _is_harmless(role: DaemonRole, row: CostRow | None, change: SettingChange) -> bool:
     default = _DEFAULTS.get(role, {}).get(_listed_name(role, change.name))
-    values = {setting.value for setting in (change.before, change.after) if setting}
-    return values == {default}
+    before, after = (setting.value if setting else default for setting in (change.before, change.after))
+    if before is None or after is None:
+        return False
+    if before == after == default:
+        return True
+    return row is not None and row.unless is not None and row.unless(before, after)

@@ -8,6 +8,9 @@ from dataclasses import dataclass, field
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.start_script import UNKNOWN
 
+SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "secs": 1, "mins": 60, "hrs": 3600, "days": 86400, "weeks": 604800}
+"""The units of a duration in a flag of Mesos (stout's `duration.hpp`)."""
+
 
 @dataclass(frozen=True)
 class Setting:

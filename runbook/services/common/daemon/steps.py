@@ -14,7 +14,7 @@ from runbook.facts.system import Clock
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.ssh.shell import heredoc, quote
-from runbook.services.common.daemon.costs import Cost, cost_of, with_costs
+from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
@@ -131,11 +131,14 @@ class PackagedDaemon(Service):
         change = super().plan(state, pending)
         if change is None or "restart" not in change.actions:
             return change
-        host = host_of(state)
-        started = self.started_on(host)
-        waiting = [file.path for file in self.foreign_drop_ins(host) if started is not None and file.changed > started]
+        waiting = [file.path for file in self.waiting_drop_ins(host_of(state))]
         consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
         return activating(change, [f"drop-in: {path}" for path in waiting], consequence)
+
+    def waiting_drop_ins(self, host: HostFacts) -> list[HostFile]:
+        """Return the foreign drop-ins that changed after the service started. Raises FactUnknown."""
+        started = self.started_on(host)
+        return [file for file in self.foreign_drop_ins(host) if started is not None and file.changed > started]
 
     def foreign_drop_ins(self, host: HostFacts) -> list[HostFile]:
         """Return the foreign drop-ins on a host. Raises FactUnknown."""
@@ -166,16 +169,18 @@ class ConfiguredDaemon(PackagedDaemon):
 
     The daemon is restarted if process and files differ, or if a file changed after the start. It is not restarted just
     to activate foreign flags. If a restart is needed anyway and would activate foreign flags, it needs the gate
-    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`. A change of a `declared`
-    setting has the gates of its cost (costs.py); a change of the daemon's identity is refused, whoever made it.
+    `activate-foreign-flags`. One that loses a setting of the process needs `drop-settings`. Each changed setting
+    has the gates of its cost (costs.py), whoever wrote it; a change of the daemon's identity is refused.
     A daemon that runs under another unit is reported, and any change of it is refused.
     `allowed`: names of flags and variables that the parameters accept. `edits`: what earlier steps may write.
+    `watched`: the files of flags that steps of an own chapter write. A plan does not know their content.
     """
 
     flags: FlagSource = field(kw_only=True)
     allowed: frozenset[str] = field(default=frozenset(), kw_only=True)
     declared: DesiredSettings = field(default_factory=dict, kw_only=True, compare=False)
     edits: tuple[Edit, ...] = field(default=(), kw_only=True)
+    watched: tuple[str, ...] = field(default=(), kw_only=True)
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
@@ -183,8 +188,12 @@ class ConfiguredDaemon(PackagedDaemon):
 
     @property
     def withholds(self) -> frozenset[str]:
-        # The gates of declared settings are those of this step. Without it, a crash would activate them unasked.
-        return frozenset(edit.path for edit in self.edits if edit.name in self.declared)
+        # The gates of these settings are those of this step. Without it, a crash would activate them unasked.
+        return frozenset(
+            edit.path
+            for edit in self.edits
+            if edit.name in self.declared or cost_of(self.flags.role, edit.name) is Cost.TASKS
+        )
 
     @property
     def _named(self) -> frozenset[str]:
@@ -218,8 +227,20 @@ class ConfiguredDaemon(PackagedDaemon):
             change = replace(change, diff=change.diff + foreign)
         elif "restart" in change.actions:
             change = self._restart(change, flags)
-        edited = {edit.name for edit in edits}
-        return with_costs(change, self.flags.role, (item for item in now.changes(edits) if self._costs(item, edited)))
+        return self._with_costs(change, now, pending)
+
+    def _with_costs(self, start: Change, now: Flags, pending: frozenset[str]) -> Change:
+        """Add the gates of the settings that a start changes. Raises StepFailed for a change of identity."""
+        role, edits = self.flags.role, self._made(pending)
+        watched = {path: self.flags.switch(path.rpartition("/")[2].removeprefix("?"))[0] for path in self.watched}
+        by_name = {name for path, name in watched.items() if path in pending}  # so that plan and apply ask alike
+        for change in now.changes(edits):
+            if change.name in watched.values() and cost_of(role, change.name) is not Cost.IDENTITY:
+                by_name.add(change.name)
+            elif self._has_cost(change, now, edits):
+                start = with_costs(start, role, [change])
+        listed = [name for name in by_name if cost_of(role, name) in (Cost.LEADER, Cost.TASKS)]
+        return with_possible_costs(start, role, listed, "this chapter writes its file")
 
     def _restart(self, change: Change, flags: Flags) -> Change:
         """Add the gates for what a restart activates and drops. Raises StepFailed if none covers that."""
@@ -237,13 +258,23 @@ class ConfiguredDaemon(PackagedDaemon):
             return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
         return change
 
-    def _costs(self, change: SettingChange, edited: set[str]) -> bool:
+    def _has_cost(self, change: SettingChange, now: Flags, edits: Sequence[Edit]) -> bool:
         """Return whether the table of costs judges a change, and no other guard or gate."""
         source, name = self.flags, change.name
-        if name in source.judged | source.registered | (source.own & edited):
+        if name in source.judged | source.registered:
             return False
-        is_known = change.after is None or change.after.is_known
-        return name in self.declared or (is_known and cost_of(source.role, name) is Cost.IDENTITY)
+        if name in self.declared:
+            return True
+        cost, is_known = cost_of(source.role, name), change.after is None or change.after.is_known
+        if cost is Cost.IDENTITY:  # the step that writes such a flag guards it
+            return is_known and all(edit.name != name for edit in edits)
+        if name in source.own:
+            return is_known and cost is not None
+        if cost is not None:
+            return True
+        # Of the unlisted settings, a foreign one and a dropped one have gates of their own.
+        flag = now.upcoming.get(name)
+        return flag in now.waiting(frozenset()) and flag not in now.waiting(self._named)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         differences = super().compare(state, pending)

@@ -15,9 +15,9 @@ from runbook.services.common.rules.log import log_rule, recent_lines
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
-from runbook.services.marathon.questions import instance_views
+from runbook.services.marathon.questions import instance_views, joined
 from runbook.services.marathon.rules.daemon import MarathonDaemon
-from runbook.services.marathon.stalls import is_stalled
+from runbook.services.marathon.stalls import has_stalled
 from runbook.services.marathon.steps import flag_source
 from runbook.services.mesos.log_causes import ANSWERS_LOST, LOG, STATUS, apply
 from runbook.services.mesos.questions import leader_state, leading
@@ -155,6 +155,6 @@ def flags_of_instance(cluster: ClusterReading, host: HostFacts) -> Iterator[Find
 @host_rule(Area.MARATHON, "stalled standbys", STALLED, WILL_STALL)
 def stalled(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find an instance of 1.1 that ignores the election since its session with ZooKeeper expired."""
-    if version_numbers(cluster.site.marathon.version) < (1, 2) and is_stalled(host):
+    if version_numbers(cluster.site.marathon.version) < (1, 2) and has_stalled(host, lambda: joined(cluster)):
         cause = WILL_STALL if leaders(cluster) else STALLED
         yield cause.finding(host.name, "its log shows that it was defeated, and joined without offering leadership")

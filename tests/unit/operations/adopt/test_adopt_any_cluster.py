@@ -17,7 +17,7 @@ import pytest
 from adopted_hosts import apps, model_of
 from click.testing import CliRunner
 from kazoo.exceptions import NoNodeError
-from model_daemons import PIDS
+from model_daemons import LATER, PIDS
 from model_docker import run_in_container, running_docker, silenced, stop_container, without_docker
 from model_host import ModelHost, on_models
 from model_system import networked
@@ -548,12 +548,21 @@ def test_a_host_that_was_not_read_gets_no_value(cluster: Cluster) -> None:
     assert [site.declared(host, "mesos_slave") for host in site.hosts] == [{"gc_delay": "2days"}] * 2 + [{}]
 
 
+def test_a_flag_that_waits_for_a_restart_is_reported_and_not_allowed(cluster: Cluster) -> None:
+    cluster.hosts["node1"].write("/etc/mesos-slave/isolation", "cgroups/cpu\n", LATER)
+    result = cluster.adopt()
+    assert "isolation" not in result.text
+    waiting = [finding.evidence for finding in result.findings if finding.cause == "a setting is not in force"]
+    assert waiting == ["mesos_slave: the next start activates isolation"]
+
+
 def test_secrets_and_computed_values_are_only_allowed(cluster: Cluster) -> None:
     everywhere = {
         "/etc/marathon/conf/ssl_keystore_password": "hunter22",
         "/etc/zookeeper/conf/zoo.cfg": "ssl.keyStore.password=hunter22",
         "/etc/docker/daemon.json": '{"log-opts": {"splunk-token": "hunter22"}}',
         "/etc/default/mesos-slave": "MESOS_GC_DELAY=2days",
+        "/etc/delay": "2days",
     }
     edited(cluster, {"all": everywhere, "node1": {"/etc/default/mesos-slave": "MESOS_GC_DELAY=$(cat /etc/delay)"}})
     result = cluster.adopt()

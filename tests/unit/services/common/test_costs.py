@@ -32,7 +32,17 @@ def test_each_setting_has_one_row_and_each_refusal_a_way_out(role: DaemonRole) -
 @pytest.mark.parametrize(
     ("role", "name", "before", "after", "gates"),
     [
-        ("mesos_master", "offer_timeout", None, "1mins", ()),
+        ("mesos_master", "offer_timeout", None, "1mins", ("change-setting",)),
+        ("mesos_master", "registry_store_timeout", None, "1ms", ("change-setting",)),
+        ("marathon", "max_tasks_per_offer", None, "0", ("change-setting",)),
+        ("zookeeper", "leaderServes", None, "no", ("change-setting",)),
+        ("marathon", "task_launch_timeout", None, "600", ("interrupt-tasks",)),
+        ("marathon", "task_launch_timeout", None, "600000", ()),
+        ("marathon", "task_launch_confirm_timeout", "600000", None, ("interrupt-tasks",)),
+        ("mesos_slave", "executor_registration_timeout", "5mins", "90secs", ("interrupt-tasks",)),
+        ("mesos_slave", "executor_registration_timeout", None, "90secs", ()),
+        ("mesos_slave", "containerizers", None, "docker,mesos", ()),
+        ("mesos_slave", "containerizers", None, "docker", ("interrupt-tasks",)),
         ("mesos_master", "GLOG_v", None, "1", ()),
         ("mesos_master", "authenticate_agents", None, "true", ("interrupt-tasks",)),
         ("mesos_master", "slave_ping_timeout", None, "1secs", ("change-setting",)),

@@ -259,7 +259,7 @@ def restart(declared: dict[str, object], files: dict[str, str] | None = None) ->
 
 
 @pytest.mark.parametrize(
-    ("name", "gates"), [("offer_timeout", ()), ("roles", ("interrupt-tasks",)), ("hooks", ("change-setting",))]
+    ("name", "gates"), [("webui_dir", ()), ("roles", ("interrupt-tasks",)), ("hooks", ("change-setting",))]
 )
 def test_a_restart_has_the_gates_of_its_cost_and_shows_both_values(name: str, gates: tuple[str, ...]) -> None:
     change = restart({name: "new"}, {name: "old"})
@@ -336,7 +336,7 @@ def _routes() -> Iterator[None]:
         (SLAVE, {"gc_dealy": "1days"}, "node3: mesos.slave.flags.gc_dealy: the installed mesos-slave has no flag"),
         (SLAVE, {"quiet": "loud"}, "is a switch"),
         (SLAVE, {"gc_delay": True}, "is no switch"),
-        ("marathon", {"max_instances_per_offer": 1}, "has no flag --max_instances_per_offer"),
+        ("marathon", {"max_aps": 1}, "has no flag --max_aps"),
         ("marathon", {"plugin_dir": "/p"}, "with --plugin_dir but without --plugin_conf"),
     ],
 )

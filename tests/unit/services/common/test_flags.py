@@ -94,7 +94,7 @@ def test_a_link_is_a_flag_of_mesos_and_not_of_marathon(source: FlagSource) -> No
     """mesos-init-wrapper tests with `-f`; Marathon's script runs `find -type f`."""
     link, service = "/etc/mesos-master/roles", master_service(site())
     host = Daemon().host.write(link, "web\n", LATER, is_link=True)
-    assert host.plan(service, "/etc/mesos-master/ip").gates == (ACTIVATE,)
+    assert host.plan(service, "/etc/mesos-master/ip").gates == (ACTIVATE, "interrupt-tasks")
     assert start(host.write(link, "web\n", is_link=True), MASTER).plan(service) is None
     host = install_marathon(ModelHost()).write(f"{marathon.CONF}/mesos_role", "web\n", is_link=True)
     assert host.plan(ForeignFlags(source)) is None
@@ -233,7 +233,7 @@ def test_a_foreign_flag_alone_is_no_reason_to_restart() -> None:
     daemon = Daemon(files=PINGS, newer=("/etc/mesos-master",))
     assert planned(daemon) is None
     change = changed(planned(daemon, "max_slave_ping_timeouts"))
-    assert (change.actions, change.gate) == (("restart",), None)
+    assert (change.actions, change.gate) == (("restart",), "change-setting")
 
 
 def test_a_foreign_variable_is_reported_with_the_value_of_its_own_file() -> None:

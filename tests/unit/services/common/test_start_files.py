@@ -68,18 +68,18 @@ def test_a_computed_value_is_in_force_while_its_file_is_unchanged() -> None:
 def test_a_computed_value_in_a_changed_file_needs_the_gate_already_in_the_plan() -> None:
     planned = computing("ISOLATION=$(choose)", "cgroups/cpu").plan(SERVICE, DEFAULTS)
     written = computing("ISOLATION=$(choose)", "cgroups/cpu", LATER).plan(SERVICE, ZK_FILE)
-    assert planned.gates == written.gates == (ACTIVATE,)
+    assert planned.gates == written.gates == (ACTIVATE, "interrupt-tasks")
 
 
 def test_a_computed_value_is_unknown_once_a_file_that_it_reads_has_changed() -> None:
     host = computing("ISOLATION=$(cat /etc/isolation | head -1)", "a").write("/etc/isolation", "b\n", LATER)
-    assert host.plan(SERVICE, ZK_FILE).gates == (ACTIVATE,)
+    assert host.plan(SERVICE, ZK_FILE).gates == (ACTIVATE, "interrupt-tasks")
 
 
 def test_an_allowed_computed_value_restarts_the_daemon_once() -> None:
     service = replace(SERVICE, allowed=frozenset({"isolation"}))
     change = computing("ISOLATION=$(choose)", "a", LATER).plan(service)
-    assert (change.actions, change.gates) == (("restart",), ())
+    assert (change.actions, change.gates) == (("restart",), ("interrupt-tasks",))
     assert computing("ISOLATION=$(choose)", "b").plan(service) is None
 
 

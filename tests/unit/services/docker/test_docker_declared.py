@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ from model_host import STARTED, ModelHost
 from runbook.errors import StepFailed
 from runbook.facts.docker import SETTINGS, DaemonHelp
 from runbook.remote.engine.step import Change, Step
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.docker.declared import WRITTEN
 from runbook.services.docker.settings import declarable
 from runbook.services.docker.steps import configured_service
@@ -113,3 +115,22 @@ def test_a_written_setting_is_drift_until_docker_has_read_it() -> None:
 def test_what_adopt_may_declare() -> None:
     content = {"mtu": 1400, "insecure-registries": ["a:1"], "log-opts": {"splunk-token": "s3cret"}}
     assert declarable(content) == {"mtu": 1400}
+
+
+@pytest.mark.parametrize(
+    ("loaded", "gates", "text"),
+    [
+        (None, ("interrupt-tasks",), "bip may change"),
+        ({}, ("interrupt-tasks",), "bip: (not set) -> 10.9.0.1/24"),
+        ({"bip": "10.9.0.1/24"}, (), ""),
+    ],
+)
+def test_a_key_that_others_wrote_has_its_cost(loaded: dict[str, str] | None, gates: tuple[str, ...], text: str) -> None:
+    host = docker().write(SETTINGS, '{"bip": "10.9.0.1/24"}', STARTED + 50)
+    if loaded is not None:
+        record = f"{state_path('backup')}/1"
+        host.mkdir(state_path("backup")).mkdir(record).write(record + SETTINGS, json.dumps(loaded))
+        host.files[record + SETTINGS] = replace(host.files[record + SETTINGS], changed=STARTED + 40)
+    _, restart = planned(host, {"log-level": "warning"})
+    assert restart.gates == gates
+    assert text in restart.consequence

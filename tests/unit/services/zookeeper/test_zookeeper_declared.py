@@ -48,7 +48,7 @@ def test_an_unlisted_setting_asks_before_the_file_is_written() -> None:
         ("3.8.4", {"maxClientCnxn": "1"}, "did you mean maxClientCnxns"),
         ("3.4.6", {"standaloneEnabled": "false"}, "3.4.6 has no setting standaloneEnabled.*3.5 or later"),
         ("unknown", {"standaloneEnabled": "false"}, "set zookeeper.version"),
-        ("3.4.6", {"minSessionTimeout": "4000"}, "needs a maxSessionTimeout"),
+        ("3.4.10", {"tcpKeepAlive": "true"}, "3.4.11 or later"),
         ("3.4.6", {"dataLogDir": "/ssd"}, "dataLogDir: /var/lib/zookeeper -> /ssd .* is refused"),
     ],
 )
@@ -95,3 +95,15 @@ def test_a_running_member_gets_its_settings_only_with_its_restart(monkeypatch: p
     assert b"clientPortAddress" in ModelHost().plan(early[0]).content
     assert b"clientPortAddress" in host.plan(with_restart[0]).content
     assert host.plan(with_restart[-1], ZOO_CFG).actions == ("stop", "start")
+
+
+@pytest.mark.parametrize(("version", "key"), [("3.4.11", "tcpKeepAlive"), ("3.5.6", "snapshot.trust.empty")])
+def test_a_key_is_accepted_from_its_first_release(version: str, key: str) -> None:
+    assert f"{key}=true".encode() in edit(member(version), {key: "true"}).content
+
+
+@pytest.mark.parametrize(("line", "gates"), [("forceSync=no", ("change-setting",)), ("snapCount=9", ())])
+def test_a_key_that_others_wrote_has_its_cost(line: str, gates: tuple[str, ...]) -> None:
+    host = member().write(ZOO_CFG, f"{HADOOP}{line}\n", STARTED + 100)
+    assert host.plan(service(site())).gates == gates
+    assert member().write(ZOO_CFG, f"{HADOOP}{line}\n").plan(service(site()), ZOO_CFG).gates == ()

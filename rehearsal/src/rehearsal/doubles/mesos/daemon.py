@@ -49,6 +49,8 @@ def open_log(program: str, flags: Flags, lines: tuple[int, int]) -> Log:
         possible = "Possible values for 'logging_level' flag are:  'INFO', 'WARNING', 'ERROR'."
         leave(f"'{level}' is not a valid logging level. {possible}")
     log = Log(program, flags.get("log_dir"), level, flags.is_true("quiet"))
+    if flags.get("log_dir"):
+        log.announce_level()
     log.info(f"main.cpp:{lines[0]}", f"Build: {BUILD['build_date']} by {BUILD['build_user']}")
     log.info(f"main.cpp:{lines[1]}", f"Version: {BUILD['version']}")
     return log

@@ -28,6 +28,11 @@ class Log:
         self._lock = threading.Lock()
         self._files: dict[str, TextIO] = {}
 
+    def announce_level(self) -> None:
+        """Log the line with which Mesos creates the file of its lowest level."""
+        level = SEVERITIES[self._threshold]
+        self._write(level, "logging.cpp:188", f"{level} level logging started!")
+
     def info(self, place: str, message: str) -> None:
         self._write("INFO", place, message)
 

@@ -417,6 +417,7 @@ class Master:
         }
         if LATER:
             handlers["api/v1"] = self.agent_calls.serve
+            handlers["weights"] = self._weights
             for name in handlers.keys() - {"flags", "api/v1/scheduler"}:
                 handlers[name] = self._of_leader(handlers[name], redirects=name == "redirect")
         for name, handler in handlers.items():
@@ -468,6 +469,11 @@ class Master:
             if self.view.leader:
                 shown["leader"] = self.view.leader["pid"]
             return ok(shown | views.state(self.cluster))
+
+    def _weights(self, request: Request) -> Response:
+        """Answer with the flag. Unlike Mesos, the double keeps no weights in its registry."""
+        pairs = (pair.split("=") for pair in (self.flags.get("weights") or "").split(",") if pair)
+        return ok([{"role": role, "weight": float(weight)} for role, weight in pairs])
 
     def _metrics(self, request: Request) -> Response:
         with self.cluster.lock:

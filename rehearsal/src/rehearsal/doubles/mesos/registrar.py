@@ -31,6 +31,7 @@ class Replica:
         self._log = log
         self.file = Path(work_dir, "replicated_log", "registry.json")
         self.file.parent.mkdir(parents=True, exist_ok=True)
+        self.file.with_name("LOCK").open("ab").close()  # as LevelDB does
         self._lock = threading.Lock()
         self.entry: Json = {"status": "EMPTY", "position": [0, 0], "registry": {}}
         if self.file.exists():
