@@ -23,7 +23,7 @@ _OPTIONS = (
         metavar="RECORD",
         shell_complete=completion.records,
         help="With --mode apply: run what the plan in RECORD showed, and approve exactly its gates and consequences. "
-        "Refused if a file that the plan loaded has changed since.",
+        "Any other change asks at the gate unplanned-change. Refused if a file that the plan loaded has changed since.",
     ),
     click.option("--yes", is_flag=True, help="Approve all gates."),
     click.option("--reason", metavar="TEXT", help="The reason that is recorded with --approve, --plan or --yes."),
@@ -53,14 +53,16 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
         return others
     if not reference.strip():
         raise click.UsageError("--plan is empty: name the record of a plan")
-    if options.get("yes"):
-        raise click.UsageError("--plan approves only what the plan showed, --yes everything: remove one of them")
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
+    from runbook.paths import upwards
     from runbook.rollout.approvals import last_plan
     from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 
-    plan = ReviewedPlan.of(record_to_follow(reference, options.get("outputs")))
+    name = reference
+    if reference == last_plan.LAST:
+        name = last_plan.find(options.get("outputs") or upwards("outputs")).name
+    plan = ReviewedPlan.of(record_to_follow(name, options.get("outputs")))
     if reference == last_plan.LAST:
         click.echo(last_plan.require_plain(plan.directory, site_named=site_named or resumed), err=True)
     return {**others, "plan": plan}

@@ -29,6 +29,7 @@ class StepResult:
     """The result of one step on one host. `seconds` is the time from the probe to the result.
 
     `uncertain`: in a plan, only the apply can tell whether the step changes anything.
+    `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     """
 
     host: str
@@ -38,6 +39,7 @@ class StepResult:
     diff: str = ""
     seconds: float = 0.0
     uncertain: bool = field(default=False, kw_only=True)
+    files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
 
     def row(self) -> dict[str, object]:
         """Return the result as the journal stores it."""
@@ -54,7 +56,7 @@ class StepResult:
     def record(self) -> Self:
         """Write the result to the journal, with secrets masked, and return it as it was written."""
         masked = replace(self, summary=mask_message(self.summary), diff=masked_diff(self.diff))
-        emit(event="step", **masked.row())
+        emit(event="step", **masked.row(), **({"files": self.files} if self.files else {}))
         return masked
 
 

@@ -57,6 +57,7 @@ class RolloutRequest:
     cell_timeout: the seconds for which a cell may be silent.
     sequential: run one chapter at a time also where several may run side by side.
     resumed, retried, fleet: set for `--resume`, for `--retry-failed`, and for a site of a fleet run.
+    earlier_plan: the reviewed plan of the attempt that is resumed. It limits the changes, and approves nothing.
     console: shows the progress; by default standard error.
     verbose: whether the progress includes the sections and checks that found nothing.
     server: forks the kernels, if it can.
@@ -78,6 +79,7 @@ class RolloutRequest:
     cell_timeout: int = CELL_TIMEOUT
     sequential: bool = False
     resumed: Resumption | None = None
+    earlier_plan: ReviewedPlan | None = None
     retried: Retried | None = None
     fleet: FleetMark | None = None
     console: Console | None = None

@@ -38,6 +38,7 @@ from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
 from runbook.rollout import progress, signals
 from runbook.rollout.approvals import terminal
+from runbook.rollout.approvals.plan_limit import current_limit
 from runbook.rollout.finished import Finished as Finished
 from runbook.rollout.kernels.engine import RunbookEngine
 from runbook.rollout.kernels.kernel import NotebookKernel
@@ -169,6 +170,8 @@ class _Rollout:
         def terms(chapter: str) -> Terms:
             self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
             consent = self.request.approving.consent(chapter)
+            if plan := self.request.approving.plan or self.request.earlier_plan:
+                consent = replace(consent, limit=current_limit(plan, self.recording.directory))
             shares_facts = chapter in self._sharing
             return replace(self.prepared.terms, consent=consent, terminal=person is not None, shares_facts=shares_facts)
 

@@ -51,6 +51,7 @@ def request_to_resume(
     directory: Path, site_file: Path | None, given: Options, *, accept_changes: bool = False
 ) -> RolloutRequest:
     """Return the request that `resume` runs. Raises the errors of `Resumption.of`."""
+    from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
     from runbook.rollout.resuming.attempts import Resumption
 
     history = _history(directory)
@@ -58,7 +59,10 @@ def request_to_resume(
     site_file = site_file or _site_file(history)
     notebooks = Path(options["notebooks"])
     resumed = Resumption.of(directory, site_file, notebooks, accept_changes=accept_changes)
-    return RolloutRequest.of_options(site_file, options, resumed)
+    request = RolloutRequest.of_options(site_file, options, resumed)
+    if request.approving.plan is not None or resumed.accepted:  # accepted changes end the link to the plan
+        return request
+    return replace(request, earlier_plan=ReviewedPlan.behind(directory, history))
 
 
 def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Finished:

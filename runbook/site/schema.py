@@ -70,6 +70,7 @@ from runbook.site.values import (
 )
 
 Gate = Literal[
+    "unplanned-change",
     "change-quorum",
     "activate-foreign-flags",
     "drop-settings",

@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -29,6 +29,7 @@ from runbook.remote.diff import masked_diff
 from runbook.remote.engine.step import Change
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.limit import ProposedChange, is_part_of_a_change
 from runbook.remote.gates.request import GateRequest, diff_hashes
 from runbook.remote.gates.rounds import cleared
 from runbook.remote.modes import Mode, Status
@@ -53,6 +54,11 @@ class ApiStep(ABC, Generic[Client, State]):
     @abstractmethod
     def label(self) -> str:
         """The subject of the step, in a few words."""
+
+    @property
+    def touches(self) -> frozenset[str]:
+        """What a change of this step alters. Steps about the same thing have a name in common."""
+        return frozenset({self.label})
 
     @abstractmethod
     def read(self, client: Client) -> State:
@@ -149,11 +155,13 @@ def run(
         if mode is not Mode.APPLY:
             change = change or step.unfinished(state)
             return end(Status.WOULD_CHANGE, change.summary, change.diff) if change else end(Status.OK)
-        with _cleared(step, client, change, approval, exclusive) as change:
-            if change:
-                begin_change(step.service, step.label)
-            applied = step.apply(client, change) if change else None
-        step.verify(client, change, applied)
+        with ExitStack() as until_verified:
+            with _cleared(step, client, change, approval, exclusive) as change:
+                if change:
+                    begin_change(step.service, step.label)
+                    until_verified.enter_context(approval.making([_proposed(step, change)]))
+                applied = step.apply(client, change) if change else None
+            step.verify(client, change, applied)
     except _Refused as refused:
         refused.error.result = end(Status.SKIPPED, refused.summary)
         raise refused.error from None
@@ -187,6 +195,11 @@ def _requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]
     ]
 
 
+def _proposed(step: ApiStep[Client, State], change: Change) -> ProposedChange:
+    is_part = is_part_of_a_change()
+    return ProposedChange(step.service, step.label, change.summary, change.diff, step.touches, is_part=is_part)
+
+
 def _cleared(
     step: ApiStep[Client, State],
     client: Client,
@@ -203,7 +216,7 @@ def _cleared(
     approved: dict[str, Change] = {}  # by the hash of the plan
 
     def unapproved(change: Change) -> list[GateRequest]:
-        requests = _requests(step, change)
+        requests = [*approval.beyond_plan([_proposed(step, change)]), *_requests(step, change)]
         if any(approved.get(request.plan, change) != change for request in requests):
             # Asking again would not show what differs.
             raise StepFailed(
@@ -231,7 +244,7 @@ def _cleared(
 
     def plan(delay: str) -> Change | None:
         nonlocal change
-        if delay or (change and change.gates):
+        if delay or approved:
             change = step.plan(step.read(client))
         return change
 

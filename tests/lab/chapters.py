@@ -6,7 +6,7 @@ import json
 import os
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -22,6 +22,7 @@ from runbook.chapter import Chapter
 from runbook.concurrency import poll
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
 from runbook.remote.gates.consent import Consent
+from runbook.rollout.approvals.plan_limit import limit_of
 from runbook.rollout.supervision import Supervisor, Terms, supervising
 from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.client import Marathon
@@ -143,12 +144,16 @@ def as_one_rollout(consent: Callable[[int], Consent] = lambda chapter: Consent()
         yield
 
 
-def reviewed(plan: Journal) -> Consent:
-    """Approve the gates of a chapter by its `plan`, as `--plan` does, and all others as `--approve` does."""
+def reviewed(plan: Journal, steps: Iterable[Event], applied: Iterable[Event]) -> Consent:
+    """Approve the gates of a chapter by its `plan`, as `--plan` does, and all others as `--approve` does.
+
+    `steps` are those of the whole plan, `applied` the events of the earlier chapters of its apply.
+    """
     gates = plan.having("gate_expected")
     return Consent(
         gates=frozenset(GATES),
         plan="of the test",
+        limit=limit_of("of the test", steps, applied),
         consequences=frozenset(part for gate in gates for part in gate["consequences"]),
         diffs=frozenset((step, text) for gate in gates for step, text in gate.get("diffs", ())),
     )

@@ -132,7 +132,9 @@ def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.Tem
     changed_by_plan: dict[str, str] = {}
 
     def by_the_plan(chapter: int) -> Consent:
-        return reviewed(journals["plan", chapter])
+        steps = [step for number in NOTEBOOKS for step in journals["plan", number].having("step")]
+        applied = [event for number in NOTEBOOKS for event in journals.get(("first", number), ())]
+        return reviewed(journals["plan", chapter], steps, applied)
 
     for name, mode in ROLLOUTS.items():
         directory = tmp_path_factory.mktemp(name)

@@ -22,6 +22,7 @@ from runbook.records.history import History
 from runbook.remote.engine.choices import Choices
 from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.rollout.approvals.approving import Approving
+from runbook.rollout.approvals.plan_limit import limit_of
 from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.rollout.notebooks import Notebook, notebooks_in
 from runbook.rollout.request import RolloutRequest
@@ -81,11 +82,17 @@ def _notebooks(subject: str) -> tuple[Notebook, ...]:
 
 @dataclass
 class Record:
-    """The journal of a command, with all its attempts. `source`: the backup that it reads."""
+    """The journal of a command, with all its attempts. `source`: the backup that it reads.
+
+    An apply may have a `plan`. A plan has the `files` of the hosts at its time, and its `applies`.
+    """
 
     command: Command
     entries: list[Entry] = field(default_factory=list)
     source: Saved | None = None
+    plan: Record | None = None
+    applies: list[Record] = field(default_factory=list)
+    files: dict[str, dict[str, str]] = field(default_factory=dict)
 
     @property
     def history(self) -> History:
@@ -116,6 +123,11 @@ class Run:
         self._earlier = record
         self._planned = plan.history if plan and command.approval == "--plan" else History()
         self._expected = [entry for entry in (plan.entries if plan else ()) if entry["event"] == "gate_expected"]
+        if command.mode == "plan":
+            self.record.files = {name: dict(host.files) for name, host in cluster.hosts.items()}
+        elif plan and command.approval == "--plan" and self.record.plan is not plan:
+            self.record.plan = plan
+            plan.applies.append(self.record)
         self._moments = self._flushes = 0
         self._shelf, self._operation = shelf, self.record.command.operation
 
@@ -138,6 +150,10 @@ class Run:
         else:
             self.judge = Judge(*terms)
         resumed = self._open(parameters, site_file, [notebook.number for notebook in spans])
+        if self.accepts_changes:
+            self.record.plan = None
+        if self.record.plan:
+            self.judge.planned_files = self.record.plan.files
         succeeded = True
         for notebook, span in spans.items():
             if resumed is None or not resumed.is_completed(notebook.number):
@@ -158,7 +174,7 @@ class Run:
     def _open(self, parameters: Parameters, site_file: Path, selected: list[str]) -> Resumption | None:
         """Write the first entry of an attempt, and return the earlier attempts. Changed parameters are accepted."""
         entry = {"event": "record_opened", "record": "record", "site": "model", "mode": self.command.mode, "time": TIME}
-        entry |= {"operator": "", "commit": None, "dirty": None, "format": 4, "site_file": str(site_file)}
+        entry |= {"operator": "", "commit": None, "dirty": None, "format": 5, "site_file": str(site_file)}
         entry |= {"parameters": {"hosts": [{"name": name} for name in parameters.hosts]}, "sources": {}}
         entry |= {"options": {"operation": self.record.command.operation, **self.scope.options()}}
         entry |= {"selection": {"chapters": selected, "unselected": []}}
@@ -212,7 +228,12 @@ class Run:
     def terms(self, chapter: str) -> Terms:
         option, *gates = self.command.approval.split() or [""]
         plan = ReviewedPlan(Path("record"), self._planned, self._expected) if option == "--plan" else None
-        return Terms(Approving(tuple(gates), plan).consent(chapter), self.command.asks)
+        consent = Approving(tuple(gates), plan).consent(chapter)
+        if limiting := self.record.plan:
+            steps = [entry for entry in limiting.entries if entry["event"] == "step"]
+            applied = [entry for record in limiting.applies for entry in record.entries]
+            consent = replace(consent, limit=limit_of("record", steps, applied))
+        return Terms(consent, self.command.asks)
 
     def choices(self, chapter: str) -> Choices:
         plan = None

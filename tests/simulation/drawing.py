@@ -41,6 +41,7 @@ _EDITS = {
     "123": [Edit("sync_limit", 6), Edit("cluster", "b"), Edit("timeout", "6mins"), Edit("cpus", 3)],
 }
 _DAEMONS = {"1": [ZOOKEEPER], "2": [MASTER] * 5 + [ZOOKEEPER], "3": [SLAVE] * 5 + [MASTER], "6": [SLAVE, MASTER]}
+_TUNABLE = {"2": [MASTER], "3": [SLAVE], "23": [MASTER, SLAVE], "123": [ZOOKEEPER, MASTER, SLAVE]}
 _BOUNDS = {
     "1": ["1", "1", "2.2.1", "2.2.2", "1.2"],
     "2": ["2", "2.2.3", "2.2.5", "2.2.6"],
@@ -100,6 +101,8 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
         yield replace(apply, mode=mode, approval="", crash=0, crash_after=0, meanwhile=None, when=1)
         if _rarely(choose, 2):
             yield incident(choose, simulation)
+        elif apply.approval == "--plan" and subject in _TUNABLE and _rarely(choose, 2):
+            yield Incident("tune", choose(simulation.parameters.hosts), choose(_TUNABLE[subject]))
     yield apply
     if subject == "drain" and simulation.record is not None and _rarely(choose, 2):  # the app's owner does not wait
         yield Incident("scale", number=choose([6, 1]))
@@ -215,6 +218,8 @@ def command(choose: Choose, simulation: Simulation) -> Command:
     approvals = ["--yes"]
     if subject in _GATES:
         approvals += ["y", "y", "n", "yn", "", "--plan", f"--approve {choose(_GATES[subject])}"]
+    elif subject == "123":
+        approvals += ["--plan"]
     drawn = Command(approval=choose(approvals))
     if simulation.record is not None and drawn.approval != "--plan" and _rarely(choose, 2):
         drawn = replace(drawn, again=choose(["resume", "resume", "retry"]) if subject.isdecimal() else "resume")

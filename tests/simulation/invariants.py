@@ -57,6 +57,8 @@ class Judge:
     changes: list[tuple[str, str]] = field(default_factory=list)
     answered: bool = False
     """Whether a person has just approved a gate."""
+    planned_files: dict[str, dict[str, str]] = field(default_factory=dict)
+    """Under a reviewed plan, the files of each host as that plan saw them, or as its apply has left them."""
 
     def __post_init__(self) -> None:
         self._approved: list[tuple[str, str]] = []
@@ -87,9 +89,12 @@ class Judge:
             name: (app.instances, app.pinned, app.path, cluster.healthy(name)) for name, app in cluster.apps.items()
         }
         known = set(cluster.tasks)
+        files = dict(cluster.hosts[host].files) if host in self.planned_files else None
         try:
             yield
         finally:
+            if files is not None:
+                self._judge_files(action, host, files)
             self._judge_upgrade(action, host, what, slaves.get(host))
             self._judge_settings(action, host, what)
             self._judge_zookeeper(action, bool(quorums))
@@ -110,6 +115,18 @@ class Judge:
         """Return the step under which the journal has announced a change."""
         announced = (entry for entry in self._announced if entry["host"] == host)
         return next((step for entry in announced for step in entry["steps"] if step == what or " /" in what), None)
+
+    def _judge_files(self, action: str, host: str, before: dict[str, str]) -> None:
+        """The apply of a plan replaces a file that was edited since only after a gate that named it."""
+        after, planned = self.cluster.hosts[host].files, self.planned_files[host]
+        for path in sorted(before.keys() | after.keys()):
+            if before.get(path) != after.get(path):
+                is_allowed = before.get(path) == planned.get(path)
+                is_allowed = is_allowed or self._was_approved(host, path, gates={"unplanned-change"})
+                require(is_allowed, "plan", f"{action} overwrites an edit of {path} that was made after the plan")
+                planned.pop(path, None)
+                if path in after:
+                    planned[path] = after[path]
 
     def _judge_upgrade(self, action: str, host: str, what: str, slave_before: Process | None) -> None:
         if what == "package mesos":

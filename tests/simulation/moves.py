@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 
-from .model import IP, IP_COMMAND, MASTER, SLAVE, ZOO_CFG, Cluster, Refused
+from .model import IP, IP_COMMAND, MASTER, SLAVE, ZOO_CFG, ZOOKEEPER, Cluster, Refused
 from .parameters import Parameters, sparse_repr
 
 FORWARDING = "forwarding"
 """The key in `Host.silent` for the tunnels of the host's SSH server."""
 _APPS = ("/web", "/files")
+_TUNED = {
+    ZOOKEEPER: (ZOO_CFG, r"syncLimit=\d+", "syncLimit=9"),
+    MASTER: ("/etc/mesos-master/cluster", r".+", "tuned"),
+    SLAVE: ("/etc/mesos-slave/executor_registration_timeout", r".+", "9mins"),
+}
 
 
 def _of_master(files: dict[str, str]) -> dict[str, str]:
@@ -67,6 +73,7 @@ class Incident:
     | `redefine`, `delete` | somebody gives more memory to, or deletes, /web (`number` 0) or /files (1) |
     | `schedule`, `quota` | somebody sets a window for the host, or a quota, of size `number`; 0 removes it |
     | `edit`, `erase` | somebody adds a comment to zoo.cfg on the host, or removes a flag of its master |
+    | `tune` | somebody changes a setting that the runbook writes for the daemon on the host |
     | `discover` | the master on the host turns out to have `--ip_discovery_command` in place of `--ip` |
     | `stop`, `wipe`, `start` | Marathon is stopped; is stopped and loses its znodes; is started |
     | `repair` | the faults end, but what was killed stays down |
@@ -120,6 +127,10 @@ class Incident:
                 cluster.quotas = {"batch": float(self.number)} if self.number else {}
             case "edit":
                 cluster.write(host, ZOO_CFG, f"{host.files[ZOO_CFG]}# edited\n")
+            case "tune":
+                path, pattern, value = _TUNED[self.daemon]
+                if path in host.files:
+                    cluster.write(host, path, re.sub(pattern, value, host.files[path]))
             case "erase" if "/etc/mesos-master/cluster" in host.files:
                 cluster.remove(host, "/etc/mesos-master/cluster")
             case "discover" if IP in host.files:

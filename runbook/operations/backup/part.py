@@ -124,6 +124,8 @@ class RestorablePart(Part):
 
     on_request: ClassVar[bool] = False
     """Whether it is restored only if the selection names it."""
+    is_in_use: ClassVar[bool] = False
+    """Whether the diff of a `Difference` changes with ordinary work. A reviewed plan must then only list the item."""
     summarizes_state: ClassVar[bool] = False
     """Whether the summary of a `Difference` is what was found (`missing`) instead of what is done (`create`)."""
     accumulates_copies: ClassVar[bool] = False

@@ -15,6 +15,7 @@ from runbook.operations.backup.undo import Plans, Undo
 from runbook.operations.operation import Operation
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.gates.limit import ProposedChange
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.rounds import ROUNDS, cleared
 from runbook.remote.modes import Mode, Status
@@ -202,7 +203,8 @@ class RestoreRun:
     def _requests(self, plans: Plans) -> list[GateRequest]:
         """Return the requests with the name of the backup, so that an approval is valid for this one alone."""
         requests = (item for part, plan in plans.items() for item in (*plan.requests, *self.undo.requests(part, plan)))
-        return [self._with_backup(request) for request in requests]
+        changes = (change for part, plan in plans.items() for change in _proposed(part, plan))
+        return [*self.operation.hosts().approval.beyond_plan(changes), *map(self._with_backup, requests)]
 
     def _with_backup(self, request: GateRequest) -> GateRequest:
         """An approval in the parameters that names a plan by its hash does not end because the backup gets older."""
@@ -238,7 +240,8 @@ class RestoreRun:
         save = partial(self.undo.save_again, part, record=self.operation.directory.name)
         clearance = Clearance(renew, save, self.undo.report)
         try:
-            reasons = part.restore_in_use(self.backup, plan, clearance) or {}
+            with self.operation.hosts().approval.making(_proposed(part, plan)):
+                reasons = part.restore_in_use(self.backup, plan, clearance) or {}
         except FATAL:
             raise
         except RunbookError as error:
@@ -274,6 +277,19 @@ class RestoreRun:
             _record(part, done, Status.CHANGED)
         unseen = sorted(reasons.keys() - {item.subject for item in left})
         return left + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]
+
+
+def _proposed(part: RestorablePart, plan: RestorePlan) -> list[ProposedChange]:
+    """Return the changes that a reviewed plan must have listed."""
+    changes = []
+    for item in plan.differences:
+        only_waits = item.waits and not (item.diff or item.overwrites)
+        if not (item.obstacle or only_waits or item.subject == LEFTOVERS):
+            subject = frozenset({f"{part.name}: {item.subject}"})
+            changes.append(
+                ProposedChange(item.host, item.subject, item.summary, item.diff, subject, is_in_use=part.is_in_use)
+            )
+    return changes
 
 
 def _uncompared(part: RestorablePart, error: RunbookError) -> str:

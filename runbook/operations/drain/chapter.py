@@ -20,6 +20,7 @@ from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome, Precondition, unmet
+from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
@@ -56,7 +57,7 @@ class SlaveOperation(Operation):
     def _drain(self, site: Site, host: HostParameters) -> None:
         """Move the tasks off a slave of `site`, and bring it down. All gates are asked before the first change."""
         hosts = self.on([host])
-        with masters_of(site) as masters:
+        with masters_of(site) as masters, part_of_a_change():  # the gates show the whole drain
             plan = self.agree(lambda: self._plan(site, masters, host), DrainPlan.requests)
             self.run_step(MaintenanceMode(host, "draining"), masters)
             if not plan.is_down:
@@ -167,7 +168,7 @@ class SlaveOperation(Operation):
 
         self.wait_until(f"{host.name} is registered", is_listed)
         if Registrations.ask(self.site).is_deactivated(host.name):
-            with masters_of(self.site) as masters:
+            with masters_of(self.site) as masters, part_of_a_change():  # a plan cannot see a slave that is not listed
                 self.run_step(MaintenanceMode(host, "up"), masters)
 
     def _scale_back(
@@ -294,7 +295,8 @@ class DrainSlaves(SlaveOperation):
                 if self.arguments.command:
                     self._maintain(host)
             if self.arguments.command and self.mode is Mode.APPLY:
-                self._return(host)
+                with part_of_a_change():  # a plan lists the return together with the command
+                    self._return(host)
                 self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
         return self.changes()
 

@@ -21,6 +21,7 @@ from runbook.operations.drills.removal import removal
 from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEOVER, ClusterSnapshot, Scenario, is_lab
 from runbook.operations.operation import Operation, completeness
 from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
+from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
@@ -113,7 +114,7 @@ class FailoverDrill(Operation):
             return healthy
         scenario = self._approved_scenario()
         observer = Observer(self.site)
-        with observer.running():
+        with observer.running(), part_of_a_change():  # the gate has shown the whole drill
             try:
                 fault = self._cause(scenario, observer)
             except CheckFailed:  # the fault has ended, and must not leave Marathon without a leader

@@ -18,6 +18,7 @@ from runbook.operations.members.ensemble import EnsembleOperation
 from runbook.operations.members.transition import Members, Transition
 from runbook.operations.operation import completeness
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
+from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -231,7 +232,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         site = change.overlap("marathon")
         may_abdicate = change.changes("zookeeper") or change.changes("mesos_master") or change.changes("marathon")
         if self.mode is Mode.APPLY and may_abdicate:
-            restart_stalled(self.on(change.alive(site.having("marathon")), site))
+            with part_of_a_change():  # the change of the members stalls them
+                restart_stalled(self.on(change.alive(site.having("marathon")), site))
 
     def _leaving_masters(self) -> Members:
         """Return the masters that leave, in order: the lost ones first, the leader last."""
@@ -297,7 +299,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 ]
             )
             if MachineState.ask(clients.leader(), host).scheduled is not None:
-                self.run_step(MaintenanceMode(host, "up"), clients)
+                with part_of_a_change():  # it ends the drain
+                    self.run_step(MaintenanceMode(host, "up"), clients)
 
 
 def _listed(machine: MachineState) -> CheckOutcome:

@@ -23,6 +23,7 @@ from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change, Step
+from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
@@ -148,8 +149,9 @@ class EnsembleOperation(Operation):
         site = self._with(stage.after)
         longer = site if stage.joining else self._with(stage.before)
         if stage.leaving and not stage.joining and self.mode is Mode.APPLY:
-            self._resume_hand_over(longer, stage, stage.leaving)
-            self._hand_over(longer, stage.leaving)
+            with part_of_a_change():  # a plan cannot know who will lead by now
+                self._resume_hand_over(longer, stage, stage.leaving)
+                self._hand_over(longer, stage.leaving)
 
         def member_steps(host: HostParameters) -> list[Step]:
             return [*settings(site, host, former=stage.leaving), self._service(site, stage)]

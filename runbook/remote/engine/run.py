@@ -24,9 +24,11 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.choices import Choices, of_step, record_choice
 from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
+from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.guarding import leave_out
 from runbook.remote.engine.prediction import unknown_until
 from runbook.remote.engine.step import ANYTHING, NO_PROBE, Change, ProbedState, Step, host_of, planning_on
+from runbook.remote.gates.limit import FileMarks
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.remote.ssh.relay import NOTICE, Delivery
@@ -172,6 +174,10 @@ class HostRun:
     def finished(self) -> bool:
         """Whether every step has a result."""
         return not self._left
+
+    def file_marks(self, step: Step) -> FileMarks:
+        """Return the marks of the files of one of the steps, at its last probe."""
+        return marks_of_step(step, next(run.state for run in self._runs if run.step is step))
 
     def guarded(self, action: Callable[[], None]) -> None:
         """Call `action`, and turn an error into results of the remaining steps, so that the other hosts continue.
@@ -517,7 +523,10 @@ class HostRun:
     ) -> None:
         seconds = time.monotonic() - self._began
         summary = "; ".join(filter(None, [summary, *run.notes]))
-        run.result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain).record()
+        result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain)
+        if self.mode is Mode.PLAN:
+            result = replace(result, files=marks_of_step(run.step, run.state, contents=run.pending is not None))
+        run.result = result.record()
 
     def _end(self, status: Status, error: RunbookError, at: _StepRun | None = None) -> None:
         """Make `error` the result of the step `at`, or of the first step without a result.

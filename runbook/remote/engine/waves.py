@@ -14,10 +14,12 @@ from functools import partial
 from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.checks import Precondition, require
+from runbook.remote.engine.limited import LimitedWaves
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.engine.targets import Targets
 from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.limit import UNPLANNED
 from runbook.remote.gates.request import STEP_COLUMNS, DiffHashes, GateRequest, diff_hashes
 from runbook.remote.gates.rounds import ROUNDS, unsteady
 from runbook.remote.ssh.relay import relay
@@ -37,6 +39,11 @@ class Waves:
     stopped: GateRefused | CheckFailed | None = None
     _approved: set[_GatedChange] = field(default_factory=set)
     _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
+    _limited: LimitedWaves | None = field(default=None, init=False)
+
+    def __post_init__(self) -> None:
+        if self.approval.consent.limit is not None:
+            self._limited = LimitedWaves(self.approval.consent.limit)
 
     def ask(self, runs: Sequence[HostRun]) -> None:
         """Ask for the approvals that the next wave of each host lacks, and skip the hosts whose gate is refused.
@@ -70,10 +77,11 @@ class Waves:
                 run.skip(reason)
             elif not doubtful or self._may_change(run, conditions, alone):
                 self._looks[run.host] = 0
-                run.guarded(run.act)
+                run.guarded(partial(self._limited.act, run) if self._limited else run.act)
 
         while left := [run for run in runs if not run.finished]:
             gated = any(change.gates for run in left for _, change in run.changes + run.ahead)
+            gated = gated or any(self._unplanned(run) for run in left)
             self.ask(left)
             left = [run for run in left if not run.finished]
             alone = bool(conditions) or any(run.preconditions for run in left)
@@ -120,7 +128,17 @@ class Waves:
         if run.finished:
             return iter(())
         changes = [(step, self._as_reviewed(run.host, step, change)) for step, change in run.changes + run.ahead]
-        return (item for item in _gated(run.host, changes) if item not in self._approved)
+        return (item for item in (*self._unplanned(run), *_gated(run.host, changes)) if item not in self._approved)
+
+    def _unplanned(self, run: HostRun) -> list[_GatedChange]:
+        """Return the next changes of a host that exceed the reviewed plan."""
+        if self._limited is None:
+            return []
+        return [
+            _GatedChange(UNPLANNED, run.host, change.step, change.shown(objection), (), frozenset())
+            for change, objection in self._limited.judged(run, run.changes + run.ahead)
+            if objection
+        ]
 
     def _as_reviewed(self, host: str, step: Step, change: Change) -> Change:
         """Return the change with its `foreseen_consequence` if the reviewed plan showed that at all its gates."""

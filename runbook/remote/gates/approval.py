@@ -7,7 +7,8 @@ question, the table shown, and the SHA-256 of both. An approval is valid for tha
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, TypeVar
@@ -17,6 +18,7 @@ from runbook.events import emit, emit_progress
 from runbook.interactive import is_interactive, operator
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.limit import UNPLANNED, ProposedChange
 from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
 from runbook.remote.gates.rounds import cleared
 from runbook.remote.modes import Mode
@@ -152,6 +154,14 @@ class Approval:
         with cleared(lambda _: plan(), {"approval": has_asked}, lambda: unapproved[0].question) as current:
             return current
 
+    def beyond_plan(self, changes: Iterable[ProposedChange]) -> list[GateRequest]:
+        """Return the question about the changes that exceed the reviewed plan, if there is a plan and any does."""
+        return self.consent.limit.requests(changes) if self.consent.limit else []
+
+    def making(self, changes: Sequence[ProposedChange]) -> AbstractContextManager[None]:
+        """Return the context in which to make changes that have passed their gates (`PlanLimit.making`)."""
+        return self.consent.limit.making(changes) if self.consent.limit else nullcontext()
+
     def _answer(self, request: GateRequest) -> GateAnswer:
         if self.yes and not self.require_reason:
             return GateAnswer(True, "--yes", self.consent.reason)
@@ -209,6 +219,8 @@ class Approval:
             yield "--yes does not count: the site requires a reason for each approval"
         if answer := self.consent.answer(request):
             yield f"{answer.how} does not count without --reason: the site requires a reason for each approval"
+        elif request.name == UNPLANNED and self.consent.limit:
+            yield f"this goes beyond the reviewed plan {self.consent.limit.plan}: make a new plan"
         elif self.consent.differs(request):
             yield f"the reviewed plan {self.consent.plan} showed another diff for this change: make a new plan"
         elif self.consent.plan:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from runbook.remote.gates.limit import PlanLimit
 from runbook.remote.gates.request import DiffHashes, GateAnswer, GateRequest
 
 
@@ -14,6 +15,7 @@ class Consent:
     gates: the names of the gates that are approved, whatever their consequences.
     plan: the name of the record of a reviewed plan. consequences: those that it showed (`GateRequest.consequences`).
     diffs: what its gated steps would write (`GateRequest.diffs`).
+    limit: the changes that the plan allows. Unlike its approvals, this also binds a resumed apply without `--plan`.
     """
 
     gates: frozenset[str] = frozenset()
@@ -21,6 +23,7 @@ class Consent:
     consequences: frozenset[str] = frozenset()
     reason: str = ""
     diffs: DiffHashes = frozenset()
+    limit: PlanLimit | None = field(default=None, compare=False, repr=False)
 
     def answer(self, request: GateRequest) -> GateAnswer | None:
         """Return the approval of a request; None if the options do not cover it."""

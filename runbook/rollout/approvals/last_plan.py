@@ -1,4 +1,4 @@
-"""`--plan last`: the newest record approves an apply only if it is plainly the plan that the operator has read."""
+"""`--plan last`: the newest plan approves an apply only if it is plainly the one that the operator has read."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 
-from runbook.errors import COMMAND_LINE, ParameterError
+from runbook.errors import COMMAND_LINE, ParameterError, RecordError
 from runbook.interactive import operator
 from runbook.paths import open_regular
 from runbook.records import journal, record
@@ -25,6 +25,35 @@ def terminal_name() -> str:
     for descriptor in filter(os.isatty, (0, 2)):
         return f"{os.fstat(descriptor).st_rdev:x}"
     return ""
+
+
+def find(outputs: Path) -> Path:
+    """Return the newest plan in `outputs`. Raises ParameterError if there is none, or if it was applied to its end."""
+    for directory in reversed(record.all_of(outputs)):
+        opening = _opening(directory, dict)
+        if opening.get("mode") != "plan" and (opening or _is_readable(directory)):
+            continue
+        for applied in applies_of(directory.name, outputs):
+            if record.is_closed(applied) and not record.history_of(applied).outcome.is_failure:
+                message = f"the last plan, {directory.name}, was already applied by {applied.name}"
+                raise ParameterError.of(COMMAND_LINE, "--plan", message, "make a new plan")
+        return directory  # also one that cannot be read: it may be the one that is meant
+    raise ParameterError.of(COMMAND_LINE, "--plan", f"{outputs} has no plan", "make one with --mode plan")
+
+
+def applies_of(plan: str, outputs: Path) -> list[Path]:
+    """Return the records in `outputs` that began as an apply of the plan with this name, oldest first."""
+    planned_at = plan.partition("-")[0]
+    later = (path for path in record.all_of(outputs) if path.name >= planned_at)
+    return [path for path in later if (_opening(path, dict).get("plan") or {}).get("record") == plan]
+
+
+def _is_readable(directory: Path) -> bool:
+    try:
+        record.history_of(directory)
+    except RecordError:
+        return False
+    return True
 
 
 def require_plain(directory: Path, *, site_named: bool, as_rollout: Callable[[Entry], Entry] = dict) -> str:

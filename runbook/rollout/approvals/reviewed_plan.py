@@ -53,6 +53,18 @@ class ReviewedPlan:
             raise _refusal(message, f"pass the secret in the environment, {AGAIN}")
         return cls(directory, history, expected_gates(history.sections))
 
+    @classmethod
+    def behind(cls, directory: Path, history: History) -> Self | None:
+        """Return the plan of the apply with this record, if it has one. Raises ParameterError if that is gone."""
+        if not (link := history.inputs["plan"]):
+            return None
+        beside = record.parent_of(directory) / link["record"]
+        if not beside.is_dir():
+            raise _refusal(
+                f"{beside}: the reviewed plan of this apply is missing", "name it, or a new plan, with --plan"
+            )
+        return cls.of(beside)
+
     @property
     def name(self) -> str:
         return record.name_of(self.directory)
@@ -61,6 +73,12 @@ class ReviewedPlan:
     def choices(self) -> dict[str, dict[str, str]]:
         """What the plan resolved, such as the backup `last`, by the number of the chapter and the choice's name."""
         return choices_of(self.history)
+
+    @property
+    def steps(self) -> list[Entry]:
+        """Its `step` events. Before format 5 they do not state which ones are uncertain, so each may be."""
+        default = {"uncertain": True} if self.history.format < 5 else {}
+        return [default | step for section in self.history.sections for step in section.steps]
 
     def link(self) -> dict[str, str]:
         """Return what the record of the apply states about this plan."""

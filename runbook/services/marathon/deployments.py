@@ -100,6 +100,10 @@ class AppStep(ApiStep[Marathon, State]):
     def label(self) -> str:
         return f"app {self.name}"
 
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({f"app {self.name}"})
+
     @abstractmethod
     def request(self, client: Marathon) -> AppChange:
         """Request the change."""

@@ -13,6 +13,7 @@ from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
+from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
@@ -146,6 +147,7 @@ class RollingSlaves:
         hint = f"read the log of {program} there; drain the other slaves before their restarts (drain_slaves)"
         return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
 
+    @part_of_a_change()
     def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
         """Keep on the host, for later runs, whether its restart ended tasks that should have survived."""
         host, name = self.hosts.only(before.host), "tasks that the restart ended"

@@ -23,6 +23,7 @@ from runbook.facts import HostFacts
 from runbook.facts.images import InspectedImage
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.gates.limit import ProposedChange
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
 from runbook.remote.probes import values
@@ -292,6 +293,9 @@ def recording_push(hosts: Hosts) -> Iterator[None]:
     elif _is_there(site, tag):
         yield
     else:
+        push = ProposedChange(*_host_and_label(site, tag), "a test image, which stays")
+        for request in hosts.approval.beyond_plan([push]):
+            hosts.approval.require(request)
         try:
             yield
         except RunbookError:

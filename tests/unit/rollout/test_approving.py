@@ -134,7 +134,6 @@ def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> No
 
     assert "not the record of a command with --mode plan" in refusal("--plan", applied.directory)
     assert "was made without --hosts" in refusal("--plan", plan.directory, "--hosts", "node1")
-    assert "remove one of them" in refusal("--plan", plan.directory, "--yes")
     cluster.write(*CELLS, number=1)
     assert "01_gated.ipynb: not as in the plan" in refusal("--plan", plan.directory)
     (cluster.directory / "notebooks" / "01_gated.ipynb").unlink()
@@ -145,6 +144,23 @@ def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> No
     path.chmod(0o644)
     path.write_text(path.read_text().replace("task-1", "task-2"))
     assert "modified" in refusal("--plan", plan.directory)
+
+
+@pytest.mark.slow
+def test_the_limit_of_a_plan_binds_its_resumed_apply_and_yields_to_yes(cluster: Cluster) -> None:
+    cluster.write('chapter.end("tag-*", None)', 'chapter.end("late-*", None)')
+    plan = cluster.run("--mode", "plan")
+    cluster.add("late-1")
+    refused = cluster.run("--mode", "apply", "--plan", "last")
+    resumed = CliRunner().invoke(main, ["rollout", "--resume", str(refused.directory)])
+    assert (refused.result.exit_code, resumed.exit_code, cluster.things) == (1, 1, ["late-1", "task-1"])
+    assert answers(refused.directory) == [("unplanned-change", "refused", "", "")] * 2
+
+    cluster.run("--mode", "verify")  # as a timer does
+    applied = cluster.run("--mode", "apply", "--plan", "last", "--yes")
+    assert (applied.content["plan"]["record"], cluster.things) == (plan.directory.name, ["task-1"])
+    assert answers(applied.directory) == [("unplanned-change", "approved", "--yes", "")]
+    assert "was already applied" in cluster.run("--mode", "apply", "--plan", "last").result.output
 
 
 def test_a_plan_that_died_approves_nothing(cluster: Cluster) -> None:

@@ -68,6 +68,7 @@ class DataPart(RestorablePart):
     """
 
     name = "data"
+    is_in_use = True
 
     def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
         super().__init__(hosts, selection)

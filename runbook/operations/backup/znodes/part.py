@@ -73,6 +73,7 @@ class MarathonZnodes(RestorablePart):
     """The znodes below `marathon.zk_path`, with their data and ACLs."""
 
     name = "znodes"
+    is_in_use = True
     on_request = True
 
     def applies(self) -> bool:

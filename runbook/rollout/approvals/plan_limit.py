@@ -1,0 +1,38 @@
+"""The limit of a reviewed plan, from its record and from the records of its applies."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import msgspec
+
+from runbook.records import journal, record
+from runbook.records.journal import Entry
+from runbook.remote.gates.limit import EVENT, ChangeEffect, DiffLines, ListedChange, PlanLimit
+from runbook.remote.modes import Status
+from runbook.rollout.approvals.last_plan import applies_of
+from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
+
+
+def limit_of(plan: str, steps: Iterable[Entry], applied: Iterable[Entry]) -> PlanLimit:
+    """Return the limit of the plan with this name and these `step` events, after the entries of its applies."""
+    limit = PlanLimit(plan)
+    for step in steps:
+        host = limit.on(step["host"])
+        for path, marks in step.get("files", {}).items():
+            host.files[path] = list(dict.fromkeys([*host.files.get(path, ()), *marks]))
+        if step["status"] == Status.WOULD_CHANGE:
+            lines = DiffLines.of(step.get("diff", ""))
+            host.listed.append(ListedChange(step["step"], lines, step.get("uncertain", False)))
+    for entry in applied:
+        if entry["event"] == EVENT and entry["plan"] == plan:
+            limit.on(entry["host"]).add(msgspec.convert(entry, ChangeEffect))
+    return limit
+
+
+def current_limit(plan: ReviewedPlan, directory: Path) -> PlanLimit:
+    """Return the limit for the next chapter of the apply whose record is in `directory`."""
+    earlier = [other for other in applies_of(plan.name, record.parent_of(directory)) if other.name != directory.name]
+    applied = (entry for other in (*earlier, directory) for entry in journal.read(other / journal.NAME))
+    return limit_of(plan.name, plan.steps, applied)
