@@ -33,6 +33,7 @@ UNDISTURBED = {
     ),
     "more members": (Setup("members", Parameters()), Edit("zookeepers", "12345"), MEMBERS),
     "fewer members": (Setup("members", FIVE), Edit("zookeepers", "345"), MEMBERS),
+    "fewer slaves": (Setup("members", Parameters()), Edit("slaves", "12"), MEMBERS),
     "more masters": (Setup("members", Parameters()), Edit("masters", "12345"), MEMBERS),
     "another host": (
         Setup("members", Parameters()),
@@ -40,7 +41,7 @@ UNDISTURBED = {
         MEMBERS,
     ),
     "a restore": (
-        Setup("backup", Parameters(marathons="1"), web=2),
+        Setup("backup", Parameters(marathons="1"), web=2, files=True),
         Command("backup"),
         *(Incident("edit", "node1"), Incident("scale", number=4)),
         Command("restore"),
@@ -81,6 +82,12 @@ def test_a_plan_applies_in_one_go(name: str, has_marks: bool) -> None:
     assert simulation.runs[-1].judge.changes
 
 
+def test_tasks_that_the_apply_has_moved_ask_only_at_their_own_gate() -> None:
+    simulation, apply = planned(Setup("3", Parameters(marathons="1"), web=1), Edit("cpus", 3), Command())
+    assert not simulation.run(apply)
+    assert simulation.run(Command(again="resume", approval="--approve reset-slave-metadata")), unplanned(simulation)
+
+
 @pytest.mark.parametrize("changes", [1, 4, 7, 10])
 def test_an_apply_that_was_killed_is_resumed_within_its_plan(changes: int) -> None:
     simulation, apply = planned(*UNDISTURBED["restarts after files"])
@@ -96,7 +103,7 @@ def test_an_apply_that_was_killed_is_resumed_within_its_plan(changes: int) -> No
         ("restarts after files", Incident("kill", "node2", MASTER), "service mesos-master"),
         ("more members", Incident("tune", "node2", ZOOKEEPER), f"lines in {ZOO_CFG}"),
         ("a restore", Incident("edit", "node1"), ZOO_CFG),
-        ("a restore", Incident("delete"), "app /web"),
+        ("a restore", Incident("delete", number=1), "app /files"),
     ],
 )
 def test_a_later_change_by_somebody_else_asks(name: str, incident: Incident, step: str) -> None:

@@ -275,6 +275,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         chapter.start()
         self._count_voters(hosts, len(hosts))
 
+    @part_of_a_change()  # the gates show the removal and its drain, which alters the state of the unit
     def _remove_slave(self, host: HostParameters) -> None:
         site = self._transition.overlap("mesos_slave")
         unit = self.on([host]).ask(Unit(SLAVE))[host.name]
@@ -299,8 +300,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
                 ]
             )
             if MachineState.ask(clients.leader(), host).scheduled is not None:
-                with part_of_a_change():  # it ends the drain
-                    self.run_step(MaintenanceMode(host, "up"), clients)
+                self.run_step(MaintenanceMode(host, "up"), clients)
 
 
 def _listed(machine: MachineState) -> CheckOutcome:

@@ -46,6 +46,7 @@ class LimitedWaves:
             files=run.file_marks(step),
             is_broad=ANYTHING in step.touches,
             is_part=self.is_part or is_due_anyway,
+            is_in_use=change.lists_tasks,
         )
 
     def act(self, run: HostRun) -> None:

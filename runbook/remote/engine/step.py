@@ -45,6 +45,7 @@ class Change:
     foreseen_consequence: the same consequence in the words of a plan that could not know its details. The gate is asked
         in these words if the reviewed plan has them.
     uncertain: the current state cannot be read yet, so the apply may find nothing to do.
+    lists_tasks: the diff lists tasks that the gate names too. A reviewed plan compares them at that gate alone.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
     is_evaluated: False for a `kept` change that only reports why the host cannot be compared. The step is skipped.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
@@ -64,6 +65,7 @@ class Change:
     evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
     after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
     is_evaluated: bool = field(default=True, repr=False, kw_only=True)
+    lists_tasks: bool = field(default=False, repr=False, compare=False, kw_only=True)
     further_gates: tuple[str, ...] = field(default=(), kw_only=True)
     covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
     chosen: str = field(default="", kw_only=True)

@@ -85,7 +85,7 @@ class ProposedChange:
 
     touches, reads: as in `Step`. activates: likewise, if the change does nothing but put these paths into effect.
     files: the current states of the files that the step writes or watches.
-    is_part: see `part_of_a_change`. is_in_use: clients keep writing what it replaces, so the diff is not compared.
+    is_part: see `part_of_a_change`. is_in_use: the diff changes with ordinary work, and is not compared.
     """
 
     host: str
@@ -173,7 +173,8 @@ def _is_as_listed(change: ProposedChange, listing: ListedChange, causes: Sequenc
     if lines == DiffLines():  # without a diff it is no part of one
         has_same_aim = lines == listing.lines
     left = _left_by(cause for cause in causes if cause.touches & change.touches)
-    if has_same_aim and lines.removed <= listing.lines.removed | left:
+    is_known_state = lines.removed <= listing.lines.removed | left
+    if has_same_aim and is_known_state:
         return True
     own = [cause for cause in causes if cause.step == listing.step]
     if own and not own[-1].is_complete:  # a failed change may have left any state, and a failed restart needs a start
@@ -181,7 +182,7 @@ def _is_as_listed(change: ProposedChange, listing: ListedChange, causes: Sequenc
     if any(cause.added >= listing.lines.added for cause in own):  # it was made, so this is a new difference
         return False
     if any(cause.is_broad or cause.touches & change.reads for cause in causes):
-        return listing.uncertain or has_same_aim or bool(change.touches & change.files.keys())
+        return listing.uncertain or has_same_aim or is_known_state or bool(change.touches & change.files.keys())
     if own and has_same_aim:  # as the stop of a daemon that the apply has restarted
         return True
     if not listing.uncertain:

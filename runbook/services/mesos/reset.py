@@ -87,6 +87,7 @@ class ResetSlaveMetadata(Step):
             f"reset: {'unknown tasks' if self.tasks is None else plural(len(self.tasks), 'task')} lost",
             f"{diff}-{self.path} -> {self.slave_id}\n" + "".join(f"-task {task}\n" for task in self.tasks or ()),
             observed=self.slave_id,
+            lists_tasks=True,
             gate=RESET,
             consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
         )
@@ -201,7 +202,7 @@ class EndSlaveTasks(EndLeftoverTasks):
             change = change or Change("stop the slave", gate=RESET)
             doomed.append("tasks that Mesos starts there until the slave has stopped")
         consequence = f"these are ended before the slave registers again: {', and '.join(doomed)}"
-        return change and replace(change, consequence=consequence)
+        return change and replace(change, consequence=consequence, lists_tasks=True)
 
     def script(self, change: Change) -> str:
         script = f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
