@@ -138,7 +138,7 @@ DEFECTS = {
     "a stale draining.json wins over Marathon": Defect(_stale_sizes, "drain", "tasks", 1),
     "a stopped slave is taken to run no task": Defect(_closed_port, "drain", "record", 8),
     "an approval is kept by gate and host": Defect(_approval_by_host, "3", "tasks", 9),
-    "the apply of a plan makes whatever change it finds": Defect(_no_limit, "3", "plan", 1),
+    "the apply of a plan makes whatever change it finds": Defect(_no_limit, "3", "plan", 14),
     "an app is judged without the others on its directory": Defect(own_apps.judged_alone, "4", "data", 2),
     "tasks of an earlier version count as rolled out": Defect(own_apps.any_task_counts, "4", "record", 13),
     "a worse gate replaces one that needs two persons": Defect(approvers.only_the_worst_gate, "6", "approvers", 2),
