@@ -88,7 +88,7 @@ def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
     order(home, "b", "")
     resumed = invoke(home, "apply", "--resume", failed.directory, status=1)
     assert home.outcomes(resumed) == {"a": "changed", "b": "changed", "c": "failed"}
-    assert "kill-task" in home.summary(resumed)["sites"]["c"]["reason"]
+    assert "unplanned-change" in home.summary(resumed)["sites"]["c"]["reason"]
     assert (sites / "c.task1").exists()
     assert applied(home.directory) == {"a": 1, "b": 1, "c": 1}
     run = FleetRun(home.directory / resumed.directory)
