@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import pandas as pd
+from IPython.display import display
 
 from runbook.causes import Area
 from runbook.chapter import Chapter, section
@@ -22,7 +25,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
-from runbook.services.zookeeper import install
+from runbook.services.zookeeper import data_first, install
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.connection import connection_steps
@@ -163,6 +166,8 @@ class ZooKeeper(Chapter):
             differences = member.settings(self.site, host) if member else None
             return [*planned, *with_unit(self.site, service(self.site, differences, hosts=self._members))]
 
+        if self.mode is Mode.PLAN:
+            self._show_data_left_out(running)
         if self.mode is Mode.APPLY:
             self.store("marathon", lambda: _summary(before_restart(self.site)))
         earlier, self._restarted = self._restarted, True  # a call that fails may have restarted members
@@ -178,6 +183,17 @@ class ZooKeeper(Chapter):
             raise
         self._restarted = earlier or bool(result.having(Status.CHANGED))
         return result
+
+    def _show_data_left_out(self, running: Mapping[str, RunningMember]) -> None:
+        """Fail a plan whose apply `MemberGuard` will refuse, because `--hosts` leaves out the members with data."""
+        selected = [host.name for host in self._members.selected()]
+        stopped = [host for host in selected if host in running and not running[host].pid]
+        if not stopped or len(selected) == len(self._members):
+            return
+        ensemble = ensemble_of(self.site, running)
+        outcomes = (data_first.waits_for_none(ensemble, host, selected) for host in stopped)
+        if refusals := [outcome for outcome in outcomes if not outcome.holds]:
+            display(self.check(data_first.CLAIM, lambda: refusals[0], required=True))
 
     def _is_back(self, host: HostParameters) -> CheckOutcome:
         running = self._running_members()

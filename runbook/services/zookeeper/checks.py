@@ -11,6 +11,7 @@ import uuid
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from enum import IntEnum
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError, NotEmptyError
@@ -40,6 +41,18 @@ _UNKNOWN = (
 )
 
 
+class MemberData(IntEnum):
+    """What a member brings to an election, from the least to the most.
+
+    `FILES`: transactions without an epoch, as a standalone server leaves them. `IN_USE`: it has been part of a quorum,
+    or serves the znodes of clients now.
+    """
+
+    NONE = 0
+    FILES = 1
+    IN_USE = 2
+
+
 @dataclass(frozen=True)
 class EnsembleMember:
     """One member as this machine sees it: its statistics, or the `problem` with its answer.
@@ -51,7 +64,8 @@ class EnsembleMember:
     `silent`: it does not answer, although its port did not refuse the connection. `has_process`: whether a probe over
     SSH found its process; None without such a probe. `listed`: the number of voters in the list with which that
     process runs; 0 if it is unknown. `outdated`: the process is older than its files. `refuses_mntr`: it leads, but
-    does not allow the word that counts its followers, which is the default from 3.5.3 on.
+    does not allow the word that counts its followers, which is the default from 3.5.3 on. `data`: None unless its
+    host was read.
     """
 
     host: str
@@ -67,6 +81,7 @@ class EnsembleMember:
     listed: int = 0
     outdated: bool = False
     refuses_mntr: bool = False
+    data: MemberData | None = None
 
     @property
     def presence(self) -> Presence:
@@ -275,7 +290,7 @@ class Ensemble:
         if not self.leaders and (waiting := self._standalone_with_data(member)):
             text = f"{', '.join(waiting)}: standalone, with data that an ensemble of the others would replace"
             return self._outcome(False, text, f"restart {waiting[0]} as a member first")
-        return self._outcome(True, f"{member.host} does not run: it can be started at any time")
+        return self._outcome(True, f"{member.host} does not run, so its start interrupts nothing")
 
     def _standalone_with_data(self, besides: EnsembleMember) -> list[str]:
         others = (member for member in self.members if member is not besides)
@@ -332,15 +347,20 @@ class Ensemble:
         """Return the order in which to restart members, so that there is only one election.
 
         First a standalone member with data, then stopped members, followers, and the leader. A member whose state is
-        unknown comes last, because it may lead.
+        unknown comes last, because it may lead. While no quorum serves, members with data come before empty ones.
         """
         ranks = {"standalone": 1, "no answer": 1, "not serving": 2, "observer": 3, "follower": 3, "leader": 4}
 
-        def rank(host: HostParameters) -> int:
+        has_quorum = bool(self.leaders or self.followers)
+
+        def rank(host: HostParameters) -> tuple[int, ...]:
             member = self[host.name]
             if self.presence(host.name) is Presence.UNKNOWN:
-                return 5
-            return 0 if member.mode == "standalone" and member.has_data else ranks.get(member.mode, 3)
+                return (2,)
+            if member.mode == "standalone" and member.has_data:
+                return (0,)
+            data = 0 if has_quorum else member.data or 0
+            return 1, -data, ranks.get(member.mode, 3)
 
         return sorted(hosts, key=rank)
 

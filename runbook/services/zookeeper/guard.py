@@ -12,6 +12,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.data_first import keeps_data
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
 from runbook.site import HostParameters, Site
 from runbook.steps.services import pending_paths
@@ -26,10 +27,11 @@ class MemberGuard:
     former: HostParameters | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
-        spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host))
+        starts = "start" in change.actions
+        spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host, starts=starts))
         # The wait for deployments comes first, so that it does not outdate what the others have read.
         idle = [replace(claim, probe=self._no_deployment) for claim in before_interruption(self.site, change)]
-        if "start" not in change.actions:
+        if not starts:
             return *idle, spared
         member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
         return *idle, member, spared
@@ -73,10 +75,18 @@ class MemberGuard:
             return CheckOutcome(False, error.message, hint=error.hint, final=True)
         return CheckOutcome(True, f"it is server.{member.myid}, and its list cannot split the ensemble")
 
-    def can_spare(self, host: str) -> CheckOutcome:
-        """Check that the others keep their quorum and their data, by what the members and their hosts report."""
+    def can_spare(self, host: str, *, starts: bool = False) -> CheckOutcome:
+        """Check that the others keep their quorum and their data, by what the members and their hosts report.
+
+        `starts`: the member will run afterwards, so its vote must not pass over the data of another one.
+        """
         ensemble = ensemble_of(self.site, self._running())
-        return ensemble.can_spare(host) if host in self._members else ensemble.can_spare_former(host)
+        if host not in self._members:
+            return ensemble.can_spare_former(host)
+        spared = ensemble.can_spare(host)
+        if spared.holds and starts and not (kept := keeps_data(ensemble, host)).holds:
+            return kept
+        return spared
 
     @property
     def _members(self) -> Mapping[str, HostParameters]:

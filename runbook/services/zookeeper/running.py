@@ -13,7 +13,7 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, PathStatus, text_of
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.loaded_file import backup_at
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
     ZooCfg,
@@ -23,7 +23,7 @@ from runbook.services.zookeeper.config import (
     server_lines,
     zoo_cfg_path,
 )
-from runbook.services.zookeeper.member import HostMember
+from runbook.services.zookeeper.member import HostMember, entries
 from runbook.site import HostParameters, Site
 from runbook.steps.services import file_times, started_at
 
@@ -45,6 +45,7 @@ class RunningMember:
     since. ZooKeeper 3.4 does not report the members with which it runs. `outdated`: myid or zoo.cfg was written after
     the process started. `unnamed`: a process runs with its zoo.cfg, but the pid file does not name it.
     `problem`: why a host that answers could not be read. The other fields then show nothing.
+    `has_files`: it has not served in a quorum, but has a snapshot or a log with transactions.
     """
 
     pid: str
@@ -56,6 +57,7 @@ class RunningMember:
     outdated: bool = False
     unnamed: bool = False
     problem: str = ""
+    has_files: bool = False
 
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> RunningMember:
@@ -64,7 +66,8 @@ class RunningMember:
         host.load([*HostMember.needed_facts(site), FileText(epoch), *file_times(watched)])
         member = HostMember(site, host)
         has_served = re.search("[1-9]", text_of(host, epoch) or "") is not None
-        stopped = cls("", "", member.config, has_served, member.myid)
+        has_files = not has_served and _has_transactions(site, member)
+        stopped = cls("", "", member.config, has_served, member.myid, has_files=has_files)
         if member.process is None:
             return replace(stopped, unnamed=bool(member.candidates))
         started = started_at(host, member.process)
@@ -104,6 +107,21 @@ class RunningMember:
             return None
 
 
+def _has_transactions(site: Site, member: HostMember) -> bool:
+    """Return whether a data file is named after a transaction. An empty member writes only `snapshot.0`."""
+    directories = {site.zookeeper.data_dir, member.config.values.get("dataLogDir", "")}
+    stores = [f"{directory.rstrip('/')}/version-2" for directory in directories if directory.startswith("/")]
+    names = (file.name for store in stores for file in entries(member.host, store))
+    return any(re.match(r"(log|snapshot)\.[1-9a-f]", name) for name in names)
+
+
+def _data_of(member: EnsembleMember, shown: RunningMember) -> MemberData:
+    if shown.has_served or member.has_data:
+        return MemberData.IN_USE
+    # The log of one that serves no znodes contains only sessions.
+    return MemberData.FILES if shown.has_files and member.stats is None else MemberData.NONE
+
+
 def _replaced_config(member: HostMember, moment: float) -> ZooCfg | None:
     """Return the backup that was zoo.cfg at `moment`, if the runbook has replaced a list of members in it since."""
     host, path = member.host, member.files.path
@@ -141,7 +159,13 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
         if shown.problem:  # a closed port alone does not show that it has no process
             return member if member.runs else replace(member, silent=True, problem=f"{member.problem}; {shown.problem}")
         listed = len(shown.in_force.voters) if shown.pid else 0
-        return replace(member, has_process=bool(shown.pid) or shown.unnamed, listed=listed, outdated=shown.outdated)
+        return replace(
+            member,
+            has_process=bool(shown.pid) or shown.unnamed,
+            listed=listed,
+            outdated=shown.outdated,
+            data=_data_of(member, shown),
+        )
 
     election = site.zookeeper.init_limit * site.zookeeper.tick_time / 1000
     asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)

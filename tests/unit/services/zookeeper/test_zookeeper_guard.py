@@ -30,9 +30,10 @@ from runbook.remote.presence import Presence
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper import checks as zookeeper_checks
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import ServerStats, four_letter_word
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.data_first import keeps_data
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.running import RunningMember, refuse_split
 from runbook.services.zookeeper.steps import identity, service, settings
@@ -110,6 +111,37 @@ def test_an_ensemble_that_is_down_can_be_repaired() -> None:
     misconfigured = ensemble(WAITING, *[replace(WAITING, outdated=True)] * 2)
     assert misconfigured.is_back("node1").holds
     assert misconfigured.can_spare("node2").holds
+
+
+# members with data start first
+
+EMPTY = replace(REFUSING, data=MemberData.NONE)
+FULL = replace(REFUSING, data=MemberData.IN_USE)
+
+
+@pytest.mark.parametrize(
+    ("members", "may_start"),
+    [
+        ((EMPTY, EMPTY, EMPTY), True),
+        ((FULL, EMPTY, SILENT), True),
+        ((EMPTY, EMPTY, FULL), False),
+        ((EMPTY, EMPTY, replace(REFUSING, data=MemberData.FILES)), False),
+        ((EMPTY, replace(WAITING, data=MemberData.IN_USE), SILENT), True),
+        ((EMPTY, replace(WAITING, data=MemberData.NONE), SILENT), False),
+        # the other two run and elect no leader, so the one with data may be cut off
+        ((EMPTY, replace(WAITING, data=MemberData.NONE), replace(WAITING, data=MemberData.IN_USE)), False),
+        ((EMPTY, serving("leader", 2), FOLLOWER, FOLLOWER, FULL), True),
+    ],
+)
+def test_no_start_leads_to_a_quorum_without_the_data(members: tuple[EnsembleMember, ...], may_start: bool) -> None:
+    assert keeps_data(ensemble(*members), "node1").holds is may_start
+
+
+@pytest.mark.parametrize(("name", "has_files"), [("snapshot.0", False), ("snapshot.a01", True), ("log.1", True)])
+def test_data_without_an_epoch_is_found(name: str, has_files: bool) -> None:
+    host = running_member().write(f"{site().zookeeper.data_dir}/version-2/{name}", "")
+    host.write(f"{site().zookeeper.data_dir}/version-2/currentEpoch", "0")
+    assert RunningMember.read(site(), host.facts()).has_files is has_files
 
 
 # what runs decides

@@ -1,0 +1,70 @@
+"""Members with data start before empty ones, which could form a quorum that has lost all znodes.
+
+An election prefers the latest epoch, and then the latest transaction, but only among the members that take part in it
+(FastLeaderElection.totalOrderPredicate).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from runbook.remote.checks import CheckOutcome
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
+from runbook.services.zookeeper.config import VotingRule
+
+CLAIM = "members with data start first"
+
+_LOSS = "empty members can form a quorum that has lost all znodes"
+
+
+def keeps_data(ensemble: Ensemble, host: str) -> CheckOutcome:
+    """Check that the start of the member on `host` cannot lead to a quorum without the data of another one."""
+    outcome = waits_for_none(ensemble, host)
+    others = _with_more_data(ensemble, host)
+    if not outcome.holds or not others:
+        return outcome
+    empty = [voter for voter in ensemble.voters if voter not in others and (voter.host == host or _may_vote(voter))]
+    if not _is_quorum(ensemble, empty):
+        return outcome
+    names = ", ".join(other.host for other in others)
+    text = f"{', '.join(member.host for member in empty)} could elect a leader without {names}, which may have data"
+    hint = (
+        f"repair {names} first (section 1.3): {_LOSS}. If no data is left there, start the member on {host} by hand "
+        "(zkServer.sh start)"
+    )
+    return CheckOutcome(False, text, hint=hint, final=True)
+
+
+def waits_for_none(ensemble: Ensemble, host: str, starting: Collection[str] = ()) -> CheckOutcome:
+    """Check that no stopped voter has data that `host` lacks. `starting`: those that a plan starts before it."""
+    stopped = [
+        other.host
+        for other in _with_more_data(ensemble, host)
+        if other.data is not None and other.votes and not other.runs and other.host not in starting
+    ]
+    if not stopped:
+        return CheckOutcome(True, f"no member must start before {host}")
+    names = ", ".join(stopped)
+    text = f"{host} lacks the data of {names}, where ZooKeeper does not run: {_LOSS}"
+    hint = f"start {names} first: apply chapter 1 there too. To give that data up, move its version-2 aside"
+    return CheckOutcome(False, text, hint=hint, final=True)
+
+
+def _with_more_data(ensemble: Ensemble, host: str) -> list[EnsembleMember]:
+    """Return the members that have, or may have, data that an election with `host` could pass over."""
+    member = ensemble[host]
+    own = member.data or MemberData.NONE
+    if ensemble.leaders or ensemble.followers or not member.votes or own is MemberData.IN_USE:
+        return []
+    return [other for other in ensemble.members if other is not member and (other.data is None or other.data > own)]
+
+
+def _may_vote(member: EnsembleMember) -> bool:
+    return member.mode != "standalone" and (member.runs or bool(member.has_process))
+
+
+def _is_quorum(ensemble: Ensemble, members: Collection[EnsembleMember]) -> bool:
+    if ensemble.config is None:
+        return len(members) >= ensemble.majority
+    rule = VotingRule.of((voter.myid for voter in ensemble.voters), ensemble.config)
+    return rule.is_quorum([member.myid for member in members])
