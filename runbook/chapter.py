@@ -233,7 +233,8 @@ class Chapter(metaclass=OpensParameterFile):
         """Open the chapter on the site that a parameter file describes.
 
         In `notebooks/`, `site_file` may be relative to its parent. `mode` is `plan`, `apply` or `verify`; `yes`
-        approves all gates; `active_checks` allows checks in `verify` mode to write something temporary (`may_act`).
+        approves all gates; `active_checks` allows checks in `verify` mode to write something temporary (`may_act`),
+        and makes an apply repeat its drills (`repeats_drills`).
         `arguments` are the parameters of an operation, as its class `Arguments` describes them.
 
         The environment variable RUNBOOK_RECORD names the record to continue. Without it a new record is begun in
@@ -336,6 +337,12 @@ class Chapter(metaclass=OpensParameterFile):
         evaluated otherwise returns `CheckOutcome.not_evaluated`.
         """
         return self.mode is Mode.APPLY or (self.mode is Mode.VERIFY and self.active_checks)
+
+    @property
+    def repeats_drills(self) -> bool:
+        """Whether drills that have passed are due again: with `active_checks`, and as a part of an operation."""
+        is_requested = self.active_checks or self._terms.active_checks or self._is_included
+        return is_requested and self.mode is not Mode.VERIFY
 
     def hosts(self, role: str | None = None) -> Hosts:
         """Return the hosts with a role, or all hosts. Their connections stay open until `finish()`."""

@@ -150,7 +150,7 @@ def fleet_plan(ctx: click.Context, /, **_: Any) -> None:
 
 @fleet.command("verify")
 @chapter_options
-@click.option("--active-checks", is_flag=True, help="Allow checks that write something temporary, such as a znode.")
+@click.option("--active-checks", is_flag=True, help="Allow checks that write something temporary, and repeat drills.")
 @site_options
 @record_options
 @click.pass_context

@@ -58,7 +58,10 @@ def check(ctx: click.Context, site: Path, as_json: bool) -> None:
 )
 @gate_options
 @click.option(
-    "--active-checks", is_flag=True, help="Allow verify to run checks that write something temporary, such as a znode."
+    "--active-checks",
+    is_flag=True,
+    help="Allow verify to run checks that write something temporary, such as a znode. Make apply repeat the drills "
+    "that have passed, which kill a task and MySQL behind the gate kill-task; plan shows them.",
 )
 @click.option(
     "--sequential",
@@ -100,10 +103,8 @@ def _in_mode(mode: str, without: Collection[str], help: str) -> click.Command:
 _OF_CHANGES = ("approve", "plan", "yes", "reason", "no_input", "max_concurrency", "max_errors")
 _OF_CONTINUING = ("resume", "accept_changes", "retry_failed")
 
-plan = _in_mode(
-    "plan", (*_OF_CHANGES, *_OF_CONTINUING, "active_checks"), "Show what `apply` would change on SITE. Changes nothing."
-)
-apply = _in_mode("apply", ("active_checks", "sequential"), "Bring SITE to the state that its parameters describe.")
+plan = _in_mode("plan", (*_OF_CHANGES, *_OF_CONTINUING), "Show what `apply` would change on SITE. Changes nothing.")
+apply = _in_mode("apply", ("sequential",), "Bring SITE to the state that its parameters describe.")
 verify = _in_mode(
     "verify", (*_OF_CHANGES, *_OF_CONTINUING), "Compare SITE with its parameters, and report differences as drift."
 )

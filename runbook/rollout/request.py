@@ -51,7 +51,7 @@ class RolloutRequest:
     chapters: a list as in `notebooks.choose`. Without it, chapters about a role that no host has are left out.
     operation, parameters: the operation to run instead of chapters, and its parameters.
     scope: the selected sections and hosts.
-    active_checks: whether `verify` may run checks that write something temporary.
+    active_checks: whether `verify` may run checks that write something temporary, and `apply` repeats its drills.
     yes, approving: approval of all gates in advance, and of some.
     notebooks, outputs: the directories of the notebooks and of the records.
     cell_timeout: the seconds for which a cell may be silent.

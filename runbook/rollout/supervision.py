@@ -46,7 +46,7 @@ class Terms:
     terminal: whether a person can be asked. sources: the SHA-256 of the parameter files by their absolute paths.
     site_file, destinations: the real path of the parameter file, and the hash of where its `ssh.config` leads.
     own: the directory `own/`, if it is used. listed: the real paths of its files and of the `app_files`.
-    shares_facts: whether the chapter uses the rollout's facts.
+    shares_facts: whether the chapter uses the rollout's facts. active_checks: that option of the rollout.
     """
 
     consent: Consent = field(default_factory=Consent)
@@ -57,6 +57,7 @@ class Terms:
     own: tuple[str, ...] = ()
     listed: frozenset[str] = frozenset()
     shares_facts: bool = False
+    active_checks: bool = False
 
     @classmethod
     def of(cls, site: Site, sources: Mapping[Path, str], own: Iterable[Path]) -> Terms:

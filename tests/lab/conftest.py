@@ -140,9 +140,7 @@ def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.Tem
         directory = tmp_path_factory.mktemp(name)
         with as_one_rollout(by_the_plan) if name == "first" else as_one_rollout():
             for chapter in NOTEBOOKS:
-                journals[name, chapter] = run_notebook(
-                    chapter, directory / str(chapter), site_file, mode, yes=name == "second"
-                )
+                journals[name, chapter] = run_notebook(chapter, directory / str(chapter), site_file, mode)
         if mode == "plan":
             places = "/etc /opt /root /usr /var/lib/docker /var/lib/mesos /var/lib/runbook /var/lib/zookeeper"
             find = f"find {places} -xdev -cnewer /run/before 2>/dev/null || true"

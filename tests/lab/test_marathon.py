@@ -51,8 +51,8 @@ def test_every_instance_of_hello_answers(site: Site) -> None:
 
 
 def test_a_killed_task_is_replaced(rolled_out: Rollouts) -> None:
-    journal = rolled_out["second", 4]
-    assert journal.having("gate", name="kill-task", answer="approved", how="--yes")
+    journal = rolled_out["first", 4]
+    assert journal.having("gate", name="kill-task", answer="approved")
     check = journal.check("a task of /hello that crashes comes back")
     assert check["holds"]
     (crashed,) = (row["task"] for row in check["table"] if "crashed" in row["after"])

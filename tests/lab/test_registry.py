@@ -85,8 +85,9 @@ def test_the_first_push_is_a_change(rolled_out: Rollouts, address: str) -> None:
     assert push not in rolled_out["second", 7].steps()
 
 
-def test_verify_does_not_claim_a_push(rolled_out: Rollouts) -> None:
-    assert rolled_out["second", 7].check("pushed")["name"] == "an image can be pushed and pulled back"
+def test_only_the_first_apply_claims_a_push(rolled_out: Rollouts) -> None:
+    assert rolled_out["first", 7].check("pushed")["name"] == "an image can be pushed and pulled back"
+    assert rolled_out["second", 7].check("pushed")["name"] == "the image pushed earlier is complete"
     assert rolled_out["verify", 7].check("pushed")["name"] == "the image pushed earlier is complete"
 
 
@@ -263,7 +264,7 @@ def test_garbage_is_collected_after_an_approval(open_chapter: Open, lab: Lab, as
     assert not chapter.collect_garbage().failed
     assert before - int(ask(node, size)) >= garbage.bytes
     assert chapter.garbage().blobs == ()
-    assert chapter.round_trip().holds, "the registry must accept pushes again"
+    assert chapter.round_trip(again=True).holds, "the registry must accept pushes again"
 
 
 def test_a_stopped_registry_is_named_and_started(open_chapter: Open, lab: Lab, ask: Ask) -> None:

@@ -41,7 +41,9 @@ def test_a_plan_approves_every_gate_of_its_apply(rolled_out: Rollouts) -> None:
 def test_the_second_apply_changes_nothing(rolled_out: Rollouts, chapter: int) -> None:
     second = rolled_out["second", chapter]
     assert second.statuses.keys() <= {"ok"}
-    assert [check["name"] for check in second.having("check", holds=False)] == []
+    assert second.having("gate") == second.having("change_started") == []
+    others = [(check["section"], check["evaluated"]) for check in second.having("check", holds=False)]
+    assert others == ([("4.3 crash", False)] if chapter == 4 else [])
 
 
 @pytest.mark.parametrize("chapter", NOTEBOOKS)

@@ -40,6 +40,7 @@ from runbook.rollout.recording import Recording
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http import client as http
 from runbook.services.mesos import chapter as mesos
+from runbook.services.mysql.client import MySqlServer
 from runbook.services.syslog import steps as syslog
 from runbook.site import Site
 
@@ -281,6 +282,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(Site, "load", _load)
         patch.setattr(Site, "check_files", _ignore)
         patch.setenv("MODEL_PASSWORD", "a-password-of-the-model")
+        patch.setattr(MySqlServer, "session", lambda *login: nullcontext(SimpleNamespace(rows=_ignore)))
         patch.setattr(syslog, "steps", lambda site: ())
         for kind in shell.SETTLED:
             patch.setattr(kind, "needed_facts", ())

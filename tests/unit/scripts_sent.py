@@ -73,6 +73,7 @@ from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.daemon.writing import RefusedSettings
+from runbook.services.common.drills import DrillNote, RememberedDrill
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
@@ -390,6 +391,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
     def ask_in(kind: type[Chapter], method: str, *arguments: Any) -> Callable[[], str]:
         return lambda: asked_in(site, kind, method, *arguments)
 
+    note = DrillNote(claim="x", configuration="0", record="record", passed=True)
     located = patch.object(RegistrySettings, "ask", lambda hosts: REGISTRY)
     anchor = anchors.Anchor("20261221T000000Z-lab-000000", "a" * 64)
     return {
@@ -406,6 +408,8 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "remote.serving.ask.ask_one": lambda: serving.script("127.0.0.1", 9),
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
+        "services.common.drills.RememberedDrill._forget": lambda: "rm -f /var/lib/runbook/drills/0.json",
+        "services.common.drills.RememberedDrill._write": ask(lambda hosts: RememberedDrill(hosts, "x", 0)._write(note)),
         "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
         "services.marathon.chapter.MarathonChapter.lost_hosts": ask_in(MarathonChapter, "lost_hosts"),
         "services.marathon.recovery.CrashDrill.kill": ask(drill.kill),

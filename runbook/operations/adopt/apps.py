@@ -260,7 +260,7 @@ def _doubts_about_its_host(app: App, slaves: Mapping[str, str]) -> Iterator[Find
 def _mistakes_of_mysql(app: App) -> Iterator[Finding]:
     environment = app.get("env") or {}
     if any(isinstance(value, str) and is_certain_secret(name, value) for name, value in environment.items()):
-        hint = "change the passwords; chapter 6 stores them in files owned by root"
+        hint = "change the passwords as docs/how-to/move-mysql.md describes; chapter 6 stores them in files"
         yield Finding("", "6.2: passwords in the definition of MySQL's app", "Marathon's API shows them", hint)
     if "MYSQL_DB" in environment and "MYSQL_DATABASE" not in environment:
         evidence = "the image ignores MYSQL_DB, so the database is missing"

@@ -100,7 +100,9 @@ class ReviewedPlan:
                 message = f"{self.name} was made with {option} {planned[name]}" if planned.get(name) else ""
                 raise _refusal(message or f"{self.name} was made without {option}", f"remove {option}, or {AGAIN}")
         kept = {
-            name: planned[name] for name in (*FIXED, "notebooks", "max_errors", "max_concurrency") if name in planned
+            name: planned[name]
+            for name in (*FIXED, "active_checks", "notebooks", "max_errors", "max_concurrency")
+            if name in planned
         }
         return kept | {name: value for name, value in given.items() if value is not None and name not in FIXED}
 

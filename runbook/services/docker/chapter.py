@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import ClassVar
 
 from runbook.causes import Area
@@ -18,6 +18,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import daemon_containers
+from runbook.services.common.drills import distinct_settings
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon import temporary
@@ -210,6 +211,11 @@ class DockerHosts(ChapterWithApps):
     def _instances(self) -> int:
         return int(app_of(self.site, self.APP).get("instances", 1)) if self._name == self.APP else 1
 
+    def _drilled_parameters(self) -> object:
+        site = self.site
+        images = sorted(image.tag for image in site.images.values())
+        return [site.docker.version, distinct_settings(site, "docker"), site.mesos.slave.containerizers, images]
+
     def _run_stand_in(self) -> CheckOutcome:
         if self._image_with_shell is None:
             return CheckOutcome.not_evaluated(NO_IMAGE)
@@ -252,5 +258,6 @@ class DockerHosts(ChapterWithApps):
         if not self._has_marathon:
             return self.check(name, lambda: CheckOutcome.not_applicable(NO_MARATHON))
         if self._name == self.APP:
-            return self.check(name, probe, deadline)
+            app = partial(app_of, self.site, self.APP)
+            return self.check(name, lambda: self._unless_left_out(probe(), app), deadline)
         return self._prove(name, lambda: probe() if (running := self._run_stand_in()).holds else running, deadline)

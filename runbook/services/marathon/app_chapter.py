@@ -17,7 +17,9 @@ from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.services.marathon.apps import app_id
+from runbook.services.common.drills import RememberedDrill
+from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.marathon.listing import AppListing
 from runbook.services.marathon.own_apps import AppRollout
@@ -85,20 +87,41 @@ class ChapterWithApps(Chapter):
                 StepResult(DeployedApp.service, f"app {app_id(key)}", Status.SKIPPED, reason).record()
                 print(f"{app_id(key)}: {reason}")
 
-    # the temporary app
+    def _unless_left_out(self, outcome: CheckOutcome, app: Callable[[], App]) -> CheckOutcome:
+        """Return `outcome`, or `not evaluated` if it fails while `--hosts` skips a change of the app."""
+        if outcome.holds or not self._scope.hosts or self.mode is Mode.VERIFY:
+            return outcome
+        with Marathon.of(self.site) as marathon:
+            current, differences = marathon.compare(app())
+        if current is not None and not differences:
+            return outcome
+        return CheckOutcome.not_evaluated(f"{NOT_SELECTED}: the deployment of the app; {outcome.text}")
 
-    def _prove(self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0) -> CheckResult:
-        """Check a claim whose `probe` needs the temporary app, which only an apply on all hosts may create.
+    # drills, and the temporary app
+
+    def _drilled_parameters(self) -> object:
+        """Return the parameters whose change makes the drills of this chapter due."""
+        return None
+
+    def _remembered(self, claim: str, app: object = None, again: bool = False) -> RememberedDrill:
+        configuration = [self._drilled_parameters(), app]
+        return RememberedDrill(self.hosts("marathon"), claim, configuration, again or self.repeats_drills)
+
+    def _prove(
+        self, claim: str, probe: Callable[[], CheckOutcome], deadline: float = 60.0, again: bool = False
+    ) -> CheckResult:
+        """Check a claim whose `probe` needs the temporary app, which only an apply creates, if that drill is due.
 
         If the claim does not hold, the app is removed before CheckFailed is raised.
         """
-        if self.mode is not Mode.APPLY:
+        drill = self._remembered(claim, again=again)
+        reason = "" if self.mode is Mode.VERIFY else drill.why_not_due()
+        if not reason and self.mode is not Mode.APPLY:
             reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"
+        if reason:
             return self.check(claim, lambda: CheckOutcome.not_evaluated(reason))
-        if self._scope.hosts:
-            return self.check(claim, lambda: CheckOutcome.not_evaluated(f"{NOT_SELECTED}: it needs all slaves"))
         try:
-            return self.check(claim, probe, deadline)
+            return drill.conduct(lambda: self.check(claim, probe, deadline))
         except FreshFactsNeeded:  # the section begins again, and needs the app
             raise
         except BaseException:

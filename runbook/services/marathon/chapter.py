@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -19,7 +20,6 @@ from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.engine.step import Change, Step
-from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
@@ -27,8 +27,9 @@ from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.flags import Flags, OwnUnit
 from runbook.services.common.daemon.writing import steps_by_host
+from runbook.services.common.drills import distinct_settings
 from runbook.services.common.host_data import host_data
-from runbook.services.common.sections import if_available, record_unavailable, skipped, unavailable
+from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
@@ -206,9 +207,13 @@ class MarathonChapter(ChapterWithApps):
 
     @section("4.2 framework", "Mesos has registered the framework")
     def registered(self) -> CheckResult:
-        """4.2, check: the leading master lists Marathon's framework as active."""
+        """4.2, check: the leading master lists Marathon's framework as active.
+
+        The leader must also run with the desired settings, unless `--hosts` leaves it out.
+        """
+        selected_for("Marathon runs with the desired settings", self.members)
         name = "the framework is registered"
-        return self.check(name, lambda: MarathonFramework.ask(self.site).registered(), deadline=60.0)
+        return self.check(name, self._registered, deadline=60.0)
 
     @section("4.2 store", "Marathon's data in ZooKeeper")
     def kept(self) -> CheckResult:
@@ -281,7 +286,14 @@ class MarathonChapter(ChapterWithApps):
         if self._is_temporary(name) and text == GREETING:
             return self._prove(f"an app answers '{text}'", self._stand_in_answers)
         claim = f"{app_id(name)} answers '{text}'"
-        return self.check(claim, lambda: checks.answers(self.site, name, text), deadline=60.0)
+
+        def probe() -> CheckOutcome:
+            outcome = checks.answers(self.site, name, text)
+            if self._declared(name) is None:
+                return outcome
+            return self._unless_left_out(outcome, partial(self._without_instances, name))
+
+        return self.check(claim, probe, deadline=60.0)
 
     @section(_about("scale"), "Scale to {instances} instances")
     def scale(self, name: str = HELLO, instances: int = 4) -> ApplyResult | CheckResult:
@@ -301,16 +313,22 @@ class MarathonChapter(ChapterWithApps):
         return Distribution(app_id(name), tasks, hosts, problem)
 
     @section(_about("crash"), "A task that crashes comes back")
-    def crash(self, name: str = HELLO) -> CheckResult | ApplyResult:
+    def crash(self, name: str = HELLO, again: bool = False) -> CheckResult | ApplyResult:
         """Beyond 4.3, a drill: kill the process of one instance on its host, and wait until Marathon replaces it.
 
         The drill runs in apply mode only, behind the gate `kill-task`. If the gate is refused, the drill is recorded as
         skipped and the chapter continues. The result is that of a check, not of a change, because Marathon restores the
         previous state. A task of the temporary app needs no gate. Raises CheckFailed if Marathon does not replace the
         task.
+
+        It runs once for the parameters of Marathon and of the app, unless `again` or `active_checks` is set.
         """
         if self._is_temporary(name):
-            return self._crash_stand_in()
+            return self._crash_stand_in(again)
+        claim = f"a task of {app_id(name)} that crashes comes back"
+        remembered = self._remembered(claim, self._declared(name), again)
+        if self.mode is not Mode.VERIFY and (reason := remembered.why_not_due()):
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason))
         if self.mode is Mode.PLAN:
             self._foresee_crash(name)
         if self.mode is not Mode.APPLY:
@@ -321,13 +339,13 @@ class MarathonChapter(ChapterWithApps):
             return self._skipped(name, f"{refused.message.partition(':')[0]}: {refused.hint}")
         if drill is None:
             return self._skipped(name, "no task of the app is running")
-        if not self.hosts().targets.include(drill.host):
-            return self._skipped(name, f"{drill.host}: {NOT_SELECTED}")
+        return remembered.conduct(partial(self._perform_crash, drill, claim))
+
+    def _perform_crash(self, drill: CrashDrill, claim: str) -> CheckResult:
         pid = drill.kill(self.hosts())
         emit(event="note", text=f"the drill killed the task {drill.task['id']} on {drill.host}; {NOT_COUNTED}")
-        claim = f"a task of {app_id(name)} that crashes comes back"
         with Marathon.of(self.site) as marathon:
-            return self.check(claim, lambda: drill.replaced(marathon.app(name), pid), deadline=120.0)
+            return self.check(claim, lambda: drill.replaced(marathon.app(drill.app["id"]), pid), deadline=120.0)
 
     @section("4.3 hosts", "Lost hosts and their tasks")
     def lost_hosts(self) -> CheckResult:
@@ -348,6 +366,17 @@ class MarathonChapter(ChapterWithApps):
     def _instances(self) -> Instances:
         """Return the state of all instances. In plan mode, ZooKeeper is asked only if an instance answers."""
         return Instances.ask(self.site, ask_zookeeper=self.mode is not Mode.PLAN)
+
+    def _registered(self) -> CheckOutcome:
+        framework = MarathonFramework.ask(self.site)
+        leader = self._instances().leader if framework.settings else None
+        if leader is None or self.hosts().targets.include(leader):
+            return framework.registered()
+        outcome = replace(framework, settings=()).registered()
+        if outcome.holds:
+            text = f"{leader} leads, and --hosts leaves it out: {'; '.join(framework.settings)}"
+            emit(event="note", text=f"{text}. Apply chapter 4 to {leader} too, or change it by hand")
+        return outcome
 
     def _stored_state(self) -> CheckOutcome:
         if self.mode is Mode.PLAN:
@@ -397,6 +426,16 @@ class MarathonChapter(ChapterWithApps):
             self._pending |= {step.name}
         return result
 
+    def _drilled_parameters(self) -> object:
+        return [self.site.marathon.version, distinct_settings(self.site, "marathon")]
+
+    def _declared(self, name: str) -> App | None:
+        return next((dict(app) for key, app in self.site.apps.items() if app_id(key) == app_id(name)), None)
+
+    def _without_instances(self, name: str) -> App:
+        """Return the definition of an app, but not a number of instances that `scale` may have changed."""
+        return {field: value for field, value in app_of(self.site, name).items() if field != "instances"}
+
     def _is_temporary(self, name: str) -> bool:
         return isinstance(name, _Demonstration) and not app_chapters.demonstrates(self.site, name)
 
@@ -428,7 +467,7 @@ class MarathonChapter(ChapterWithApps):
     def _slaves_without_nc(self) -> list[str]:
         return temporary.without_nc(self.hosts("mesos_slave"))
 
-    def _crash_stand_in(self) -> CheckResult:
+    def _crash_stand_in(self, again: bool) -> CheckResult:
         killed: list[tuple[CrashDrill, int]] = []
 
         def replaced() -> CheckOutcome:
@@ -442,14 +481,14 @@ class MarathonChapter(ChapterWithApps):
             with Marathon.of(self.site) as marathon:
                 return drill.replaced(marathon.app(temporary.COMMAND), pid)
 
-        return self._prove("a task that crashes comes back", replaced, deadline=120.0)
+        return self._prove("a task that crashes comes back", replaced, deadline=120.0, again=again)
 
     def _drill(self, name: str) -> CrashDrill | None:
         with Marathon.of(self.site) as marathon:
             return CrashDrill.of(marathon.app(name), host_names(self.site))
 
     def _crash_requests(self, drill: CrashDrill | None) -> list[GateRequest]:
-        if drill is None or not self.hosts().targets.include(drill.host):
+        if drill is None:
             return []
         request = drill.request(self.site)
         if host_data(drill.app):

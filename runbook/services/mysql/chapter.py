@@ -9,7 +9,7 @@ from IPython.display import display
 from runbook.causes import Area
 from runbook.causes.areas import with_needs
 from runbook.chapter import section
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError
+from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckResult, check
 from runbook.remote.engine.step import Step
@@ -20,9 +20,9 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.routes import route_note
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.apps import App, app_id
 from runbook.services.marathon.recovery import KILL
-from runbook.services.mysql import checks, diagnose, steps, tables
+from runbook.services.mysql import checks, diagnose, logins, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.deployment import DeployedMySql
@@ -57,6 +57,7 @@ class MySql(ChapterWithApps):
     @section("6.1", "Image, data directory, passwords")
     def prepare(self) -> ApplyResult:
         """6.1: prepare the host that holds the data. Raises ApplyFailed, and SecretError before any host is changed."""
+        self._show_refused_login()
         return apply_images(self._data_host, self._preparation(), name="image, data directory, passwords")
 
     @section("6.3", "Prerequisites")
@@ -78,8 +79,9 @@ class MySql(ChapterWithApps):
         CheckFailed if a prerequisite of 6.3 is not met; and ApplyFailed with the causes found in Marathon, Mesos and
         the log of an exited container.
         """
-        app = steps.mysql_app(self.site, steps.slave_hostname(self.site))
-        step = DeployedMySql(self.site, app, self.hosts(), deadline=deadline)
+        if "6.1" not in self._called or "6.1" in self._outside:
+            self._show_refused_login()
+        step = DeployedMySql(self.site, self._app(), self.hosts(), deadline=deadline)
         return step.run(self.mode, self.hosts().approval)
 
     @section("6.2 passwords", "Exposed passwords")
@@ -96,7 +98,8 @@ class MySql(ChapterWithApps):
     @section("6.4", "Where it runs")
     def runs(self) -> CheckResult:
         """6.4, check: the task is healthy, on the host with the data, in a container that matches the app."""
-        return self.check(f"MySQL runs on {self._host_name}", lambda: checks.runs(self.hosts()))
+        claim = f"MySQL runs on {self._host_name}"
+        return self.check(claim, lambda: self._unless_left_out(checks.runs(self.hosts()), self._app))
 
     @section("6.4.1", "Clients")
     def clients_agree(self) -> CheckResult:
@@ -127,11 +130,11 @@ class MySql(ChapterWithApps):
     def outlives_its_container(self, again: bool = False) -> CheckResult | ApplyResult | Table:
         """6.4: write a row, kill the container behind the gate `kill-task`, and read the row from the next container.
 
-        If a row of an earlier rollout proves this for the app as configured, nothing is killed unless `again` is set. A
-        refused gate skips the test. Modes `plan` and `verify` only read the rows. Raises CheckFailed, also if the
-        server might not restart on its data.
+        If a row of an earlier rollout proves this for the app as configured, nothing is killed unless `again` or
+        `active_checks` is set. A refused gate skips the test. Modes `plan` and `verify` only read the rows. Raises
+        CheckFailed, also if the server might not restart on its data.
         """
-        test = DurabilityTest(self.hosts(), again)
+        test = DurabilityTest(self.hosts(), again or self.repeats_drills)
         if self.mode is not Mode.APPLY:
             test.review()
             return if_available(self.mode, lambda: tables.proofs_table(rows_at(self.site, Placement.find(self.site))))
@@ -173,8 +176,23 @@ class MySql(ChapterWithApps):
     def _data_host(self) -> Hosts:
         return self.hosts().only(self._host_name)
 
+    def _app(self) -> App:
+        return steps.mysql_app(self.site, steps.slave_hostname(self.site))
+
+    def _show_refused_login(self) -> None:
+        """Fail a plan if the precondition of the password files and of the deployment is known not to hold."""
+        if self.mode is not Mode.PLAN:
+            return
+        try:
+            outcome = logins.not_refused(self.site)
+        except ServiceError:  # a first plan precedes Marathon; an apply asks again
+            return
+        if not outcome.holds:
+            display(self.check(logins.CLAIM, lambda: outcome))
+
     def _preparation(self) -> tuple[Step, ...]:
-        return *steps.preparation(self.site), ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
+        preparation = steps.preparation(self.site, [logins.precondition(self.site)])
+        return *preparation, ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
 
     def _clients(self) -> list[ClientAnswer]:
         """Query the server with each client. Raises NotReady if no task runs."""

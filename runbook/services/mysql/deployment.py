@@ -15,6 +15,7 @@ from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps import App, AppDifference, tied_to
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DeployedApp
+from runbook.services.mysql import logins
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
@@ -43,7 +44,7 @@ class DeployedMySql(DeployedApp):
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         claim = f"nothing keeps MySQL from starting on {data_host(self.site).name}"
         met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, tied_to(self.app)).outcome(), PATIENCE)
-        return met, *super().preconditions(client, change)
+        return met, logins.precondition(self.site), *super().preconditions(client, change)
 
     def _creation(self, change: Change) -> Change:
         target = DataPlace(data_host(self.site).name, self.site.mysql.volume)

@@ -68,7 +68,8 @@ class DurabilityTest:
         try:
             with Marathon.of(self._site) as marathon:
                 _, differences = marathon.compare(mysql_app(self._site, slave_hostname(self._site)))
-            place = None if differences else Placement.find(self._site)
+            is_redeployed = bool(differences) and self.hosts.targets.selected is None  # `--hosts` skips deployments
+            place = None if is_redeployed else Placement.find(self._site)
             row = place and self.earlier_proof(place)
         except RunbookError:  # before the first rollout; the table of the section shows the error
             place = row = None

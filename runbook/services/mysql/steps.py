@@ -154,9 +154,20 @@ class DataDirectory(Directory):
         return super().plan(state, pending)
 
 
-def preparation(site: Site) -> tuple[Step, ...]:
+@dataclass(frozen=True)
+class PasswordFile(File):
+    """A file with a password. It has no backup, so `required` must hold before it is written."""
+
+    required: Sequence[Precondition] = field(default=(), kw_only=True, compare=False, repr=False)
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return self.required
+
+
+def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[Step, ...]:
     """Return the steps for the data's host (6.1): the image, the data directory, and the passwords.
 
+    `required`: what must hold before a password is written.
     Raises SecretError if a password cannot be resolved, and ParameterError if the image is not declared.
     """
     image = image_step(site, site.mysql.image)
@@ -169,7 +180,9 @@ def preparation(site: Site) -> tuple[Step, ...]:
         Directory(DIRECTORY, mode="0700"),
         Directory(directory, mode="0700"),
         *(
-            File(f"{directory}/{name}", f"{reference.resolve().reveal()}\n", mode="0600", secret=True)
+            PasswordFile(
+                f"{directory}/{name}", f"{reference.resolve().reveal()}\n", mode="0600", secret=True, required=required
+            )
             for name, reference in passwords.items()
         ),
         ContainerDirectory(directory, tuple(f"{directory}/{name}" for name in passwords)),  # the container mounts it

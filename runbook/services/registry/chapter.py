@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import islice
 
 import pandas as pd
@@ -11,6 +12,7 @@ from runbook.causes import Area
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
 from runbook.findings import Finding, Findings
+from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
@@ -18,6 +20,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.drills import RememberedDrill
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.common.systems import with_systemd
 from runbook.services.docker.client import SETTINGS
@@ -104,6 +107,7 @@ class RegistryChapter(ChapterWithApps):
 
         A plan names the apps of the tasks that earlier chapters will start (`expected_tasks`).
         """
+        self._require_registry_left_out()
         trusts = self._trusts()
         unused = dict(trusts)  # all hosts are read at once for the first plan, and each one again for a later plan
         due: frozenset[str] = frozenset()
@@ -171,17 +175,26 @@ class RegistryChapter(ChapterWithApps):
         return check_selected("Docker host", "reaches the registry", self.dockers, checks.reached, deadline=30.0)
 
     @section("7.4.4", "Push and pull")
-    def round_trip(self) -> CheckResult:
+    def round_trip(self, again: bool = False) -> CheckResult:
         """7.4.4 to 7.4.6, check: an image is pushed, pulled back, found on the disk, and pulled on another host.
 
-        The image stays in the registry, so its first push counts as a change, and a plan shows it. Verify mode, and a
-        rollout on selected hosts, only check that the image exists and is complete.
+        The image stays in the registry, so its first push counts as a change, and a plan shows it. It is pushed again
+        if it is missing, if the registry's parameters changed, or with `again` or `active_checks`. Otherwise, in verify
+        mode, and in a rollout on selected hosts, the check is that the image exists and is complete.
         """
         self._surveyed = None
-        verifying = checks.only_stored(self.hosts())
-        claim = "the image pushed earlier is complete" if verifying else "an image can be pushed and pulled back"
-        with checks.recording_push(self.hosts()):
-            return self.check(claim, lambda: checks.round_trip(self.hosts()))
+        hosts, claim = self.hosts(), "an image can be pushed and pulled back"
+        drill = RememberedDrill(self.members, claim, self._drilled_parameters(), again or self.repeats_drills)
+        if checks.only_stored(hosts) or (drill.why_not_due() and checks.has_test_image(self.site)):
+            return self.check("the image pushed earlier is complete", lambda: checks.stored(hosts))
+
+        def push() -> CheckResult:
+            with checks.recording_push(hosts):
+                return self.check(claim, lambda: checks.round_trip(hosts))
+
+        if self.mode is Mode.APPLY and checks.round_trip_image(self.site):
+            return drill.conduct(push)
+        return push()
 
     @section("7.4.6 repositories", "Repositories")
     def repositories(self) -> Table:
@@ -261,6 +274,26 @@ class RegistryChapter(ChapterWithApps):
     @property
     def _ca(self) -> bytes:
         return self.certificate.ca if self.certificate else b""
+
+    def _require_registry_left_out(self) -> None:
+        """Before Docker is restarted, check what 7.4 needs of a registry that `--hosts` keeps from being changed."""
+        if self.mode is Mode.VERIFY or self.members.selected() or self._scope.last or self._is_included:
+            return
+
+        def answers() -> CheckOutcome:
+            try:
+                outcome = checks.answers(self.site, self.certificate)
+            except ServiceError as error:
+                outcome = CheckOutcome.of_error(error)
+            return replace(outcome, hint="add the registry's host to --hosts, or change only Docker with --to 7.2")
+
+        self.check("the registry that --hosts leaves out answers", answers, deadline=10.0, required=True)
+
+    def _drilled_parameters(self) -> object:
+        site = self.site
+        settings = site.registry.model_dump(include={"data_dir", "security", "user"})
+        server = site.images.get(site.registry.image)
+        return [site.registry_address, settings, server and server.tag, sha256(self._ca)]
 
     def _trusts(self, *names: str) -> dict[str, Trust]:
         return trust.of(self.dockers.only(*names) if names else self.dockers, self.site.registry_address or "")

@@ -23,6 +23,7 @@ from runbook.facts import HostFacts
 from runbook.facts.images import InspectedImage
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.limit import ProposedChange
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
@@ -179,6 +180,8 @@ def stored(hosts: Hosts) -> CheckOutcome:
             except NotFound as error:
                 if is_known:
                     text = f"the test image {repository}:{version} was removed, or never pushed: {error.message}"
+                    if hosts.mode is Mode.APPLY and hosts.targets.selected is not None:
+                        return CheckOutcome.not_evaluated(f"{NOT_SELECTED}: the push; {text}")
                     return CheckOutcome(False, text, hint="run this in mode apply: it pushes the image", final=True)
             else:
                 return _complete(hosts, manifest, version)
@@ -249,6 +252,12 @@ class _RoundTripFailed(Exception):
 def only_stored(hosts: Hosts) -> bool:
     """Return whether `round_trip` pushes nothing, and checks the image that was pushed earlier."""
     return hosts.mode is Mode.VERIFY or (hosts.mode is Mode.APPLY and hosts.targets.selected is not None)
+
+
+def has_test_image(site: Site) -> bool:
+    """Return whether the registry is known to have the image that `round_trip` pushes."""
+    tag = round_trip_image(site)
+    return tag is not None and bool(_is_there_if_known(site, tag))
 
 
 def round_trip(hosts: Hosts) -> CheckOutcome:

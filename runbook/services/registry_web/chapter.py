@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pandas as pd
 
 from runbook.causes import Area
@@ -9,10 +11,12 @@ from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, RegistryTooOld, RunbookError
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.port_forward import forward_command, local_port
 from runbook.remote.ssh.routes import route_note, through_ssh
+from runbook.services.common.sections import selected_for
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
 from runbook.services.registry_web import checks, steps
@@ -78,7 +82,7 @@ class RegistryWeb(Chapter):
     @section("8.2 answer", "The web UI answers")
     def answers(self) -> CheckResult:
         """8.2, check: the web UI of each host answers this machine, directly or through SSH."""
-        return self.check("the web UI answers", self._answers, START_DEADLINE)
+        return self._check_selected("the web UI answers", self._answers, START_DEADLINE)
 
     @section("8.2 list", "The web UI lists the registry")
     def lists(self) -> CheckResult:
@@ -86,7 +90,7 @@ class RegistryWeb(Chapter):
 
         Raises CheckFailed with a diagnosis.
         """
-        return self.check("the web UI lists what the registry has", self._lists, LIST_DEADLINE)
+        return self._check_selected("the web UI lists what the registry has", self._lists, LIST_DEADLINE)
 
     @section("8.3.1", "Images and versions")
     def choice(self) -> Table:
@@ -109,7 +113,7 @@ class RegistryWeb(Chapter):
     @section("8.3.4", "Port")
     def port(self) -> CheckResult:
         """8.3.4, check: the web UI queries the address and port at which the registry is published."""
-        return self.check("the web UI queries the registry's address", self._queries, deadline=10.0)
+        return self._check_selected("the web UI queries the registry's address", self._queries, deadline=10.0)
 
     # the parts
 
@@ -120,21 +124,28 @@ class RegistryWeb(Chapter):
     def _inspect(self, lines: int = 1) -> tuple[ContainerReport, ...]:
         return inspect(self._members, self.site.registry_web.container, lines)
 
-    def _answers(self) -> CheckOutcome:
+    def _check_selected(self, claim: str, probe: Callable[[Hosts], CheckOutcome], deadline: float) -> CheckResult:
+        """Check the web UIs that this run may change. The others may still have their former port or registry."""
+        if not self._members.selected():
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(NOT_SELECTED))
+        hosts = selected_for(claim, self._members)
+        return self.check(claim, lambda: probe(hosts), deadline)
+
+    def _answers(self, hosts: Hosts) -> CheckOutcome:
         answers = []
-        for host in self._members:
+        for host in hosts:
             with web_ui(self.site, host) as endpoint:
                 answers.append(f"{endpoint.url} answers {endpoint.get('/').status}{route_note(host.address)}")
         return CheckOutcome(True, "; ".join(answers))
 
-    def _lists(self) -> CheckOutcome:
-        outcomes = (checks.lists_registry(self.site, host) for host in self._members)
+    def _lists(self, hosts: Hosts) -> CheckOutcome:
+        outcomes = (checks.lists_registry(self.site, host) for host in hosts)
         first = next(outcomes)
         return next((outcome for outcome in (first, *outcomes) if not outcome.holds), first)
 
-    def _queries(self) -> CheckOutcome:
+    def _queries(self, hosts: Hosts) -> CheckOutcome:
         (registry,) = inspect(self.hosts("registry"), self.site.registry.container)
-        return checks.queries_registry(self.site, self._inspect(), registry)
+        return checks.queries_registry(self.site, inspect(hosts, self.site.registry_web.container, 1), registry)
 
     def explain_failure(self, section: str = "", error: ApplyFailed | CheckFailed | None = None) -> Findings:
         """Return whether web UI, registry, network or variables are at fault."""

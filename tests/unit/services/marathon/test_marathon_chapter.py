@@ -5,21 +5,27 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import tenacity
+from drill_notes import keep_notes_in_memory
 from fake_marathon import FakeMarathon, marathon_site, parameters
 
-from runbook.errors import ApplyFailed, ChapterFailed, EndpointUnreachable, ParameterError
+from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, EndpointUnreachable, ParameterError
 from runbook.hashing import sha256
 from runbook.outcomes import Outcome
 from runbook.records import journal
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.modes import Status
+from runbook.remote.modes import Status, Verdict
 from runbook.remote.results import ApplyResult
+from runbook.rollout.resuming import scope
 from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.recovery import CrashDrill
+from runbook.services.mesos.model import ClusterState
 
 Json = dict[str, Any]
 HELLO = {"id": "hello", "cmd": "nc -l $PORT", "cpus": 0.1, "mem": 16, "instances": 1}
@@ -47,7 +53,8 @@ class Opener:
 
 
 @pytest.fixture
-def opened(working_directory: Path) -> Iterator[Opener]:
+def opened(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Opener]:
+    keep_notes_in_memory(monkeypatch)
     with marathon_site() as (site, fake):
         yield Opener(working_directory, site.marathon.http_port, fake)
 
@@ -197,3 +204,35 @@ def test_apps_that_are_not_in_the_parameters_are_marked_but_no_drift(opened: Ope
     assert marks == {"/hello": "✓", "/other/job": "⚠ not in the parameters"}
     assert table.caption == "2 apps, 1 not in the parameters"
     assert chapter.finish().outcome is Outcome.OK
+
+
+@pytest.mark.parametrize(("mode", "gate"), [("plan", "gate_expected"), ("apply", "gate")])
+def test_a_drill_that_passed_asks_only_on_request(
+    opened: Opener, mode: str, gate: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    opened.fake.put(HELLO)
+    monkeypatch.setattr(CrashDrill, "kill", lambda drill, hosts: 4711)
+    monkeypatch.setattr(CrashDrill, "replaced", lambda *_: CheckOutcome(True, "replaced"))
+    assert opened("apply", yes=True).crash().holds
+    record = opened.chapter.directory.name
+    result = opened(mode).crash()
+    assert (result.verdict, opened.recorded(gate)) == (Verdict.NOT_EVALUATED, [])
+    assert result.outcome.text.endswith(f"passed in {record}")
+    opened(mode).active_checks = True
+    opened.chapter.crash()
+    assert [event["name"] for event in opened.recorded(gate)] == ["kill-task"]
+
+
+def test_only_a_selected_leader_must_have_the_settings(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
+    framework = MarathonFramework("marathon", "id", ClusterState.of({}), ("--ha is true, expected false",))
+    monkeypatch.setenv(scope.VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[scope.VARIABLE])
+    monkeypatch.setattr(MarathonFramework, "ask", lambda site: framework)
+    monkeypatch.setattr(MarathonFramework, "registered", lambda self: CheckOutcome(not self.settings, "", final=True))
+    monkeypatch.setattr(MarathonChapter, "explain_failure", lambda *_: None)
+    instances = SimpleNamespace(leader="node3")
+    monkeypatch.setattr(Instances, "ask", lambda site, **_: instances)
+    assert opened("apply").registered().holds
+    assert "node3 leads, and --hosts leaves it out: --ha is true" in opened.recorded("note")[-1]["text"]
+    instances.leader = "node1"
+    with pytest.raises(CheckFailed):
+        opened.chapter.registered()

@@ -15,6 +15,7 @@ from unittest.mock import patch
 import pandas as pd
 import pytest
 import tenacity
+from drill_notes import keep_notes_in_memory
 from fake_marathon import FakeMarathon, marathon_site, parameters
 from marathon_answers import VERSION, task
 
@@ -107,6 +108,7 @@ class Cluster:
 @pytest.fixture
 def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """Nothing is polled, every script succeeds, and there is one slave with 100 MB."""
+    keep_notes_in_memory(monkeypatch)
     monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
     monkeypatch.setattr("runbook.services.marathon.own_apps.slaves_of", lambda site: slaves(100))
@@ -521,6 +523,22 @@ def test_only_apply_creates_a_temporary_app(cluster: Cluster, mode: str) -> None
     results += [chapter.run(), chapter.running(), chapter.times()]
     assert {result.verdict for result in results} == {Verdict.NOT_EVALUATED}
     assert cluster.fake.apps == {}
+
+
+def test_a_second_apply_creates_no_temporary_app(cluster: Cluster) -> None:
+    assert cluster.open("apply", {}).deploy().holds
+    cluster.chapter.finish()
+    cluster.fake.asked.clear()
+    assert cluster.open("apply", {}).deploy().verdict is Verdict.NOT_EVALUATED
+    assert cluster.changes == []
+
+
+def test_an_app_whose_deployment_is_not_selected_fails_no_apply(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(scope.VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[scope.VARIABLE])
+    result = cluster.open("apply", None).answers()
+    assert result.outcome.text == "not selected: the deployment of the app; there is no app /hello"
 
 
 def test_a_temporary_app_is_removed_after_a_failure(cluster: Cluster) -> None:

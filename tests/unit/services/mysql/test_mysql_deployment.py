@@ -13,7 +13,16 @@ from fake_marathon import FakeMarathon, marathon_site, parameters
 from model_host import ModelHost, on_models
 from opening import opener
 
-from runbook.errors import CheckFailed, GateRefused, HostUnreachable
+from runbook.errors import (
+    ChapterFailed,
+    CheckFailed,
+    ConnectionCut,
+    EndpointTimeout,
+    GateRefused,
+    HostUnreachable,
+    LoginRefused,
+    ServiceError,
+)
 from runbook.facts import Unknown
 from runbook.records import journal
 from runbook.remote.engine.step import Change
@@ -23,8 +32,9 @@ from runbook.remote.modes import Mode, Status
 from runbook.services.marathon.apps import App
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mysql import deployment, durability, prerequisites, steps
+from runbook.services.mysql import deployment, durability, logins, prerequisites, steps
 from runbook.services.mysql.chapter import MySql
+from runbook.services.mysql.client import MySqlServer
 from runbook.services.mysql.deployment import DeployedMySql
 from runbook.services.mysql.durability import DurabilityTest
 from runbook.services.mysql.host import DataHost
@@ -81,6 +91,10 @@ class Cluster:
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """MySQL runs on node1, which has its data. The prerequisites that concern Mesos are met."""
+    monkeypatch.setenv("RUNBOOK_MYSQL_PASSWORD", "otter-over-sand")
+    monkeypatch.setenv("RUNBOOK_MYSQL_ROOT_PASSWORD", "heron-under-ice")
+    monkeypatch.setattr(MySqlServer, "session", MagicMock())
+    monkeypatch.setattr(logins, "PATIENCE", 0.0)
     with marathon_site() as (site, marathon):
         cluster = Cluster(tmp_path, site.marathon.http_port, marathon)
         cluster.initialise("node1")
@@ -195,9 +209,7 @@ def test_the_kill_of_the_durability_test_is_noted(output: Output, note: str, mon
 
 
 @pytest.fixture
-def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., MySql]:
-    monkeypatch.setenv("RUNBOOK_MYSQL_PASSWORD", "otter-over-sand")
-    monkeypatch.setenv("RUNBOOK_MYSQL_ROOT_PASSWORD", "heron-under-ice")
+def open_chapter(working_directory: Path) -> Callable[..., MySql]:
     return opener(MySql, working_directory)
 
 
@@ -228,3 +240,34 @@ def test_password_file_is_kept_while_the_app_names_it(cluster: Cluster) -> None:
     assert unused.probe().holds
     cluster.marathon.apps["/mysql"]["container"]["docker"]["parameters"] = [{"key": "env-file", "value": step.path}]
     assert not unused.probe().holds
+
+
+@pytest.mark.parametrize("error", [LoginRefused("Access denied"), EndpointTimeout("no answer")], ids=str)
+def test_server_is_not_restarted_unless_it_accepts_the_passwords(cluster: Cluster, error: ServiceError) -> None:
+    MySqlServer.session.configure_mock(side_effect=error)
+    with pytest.raises(CheckFailed, match=error.message):
+        cluster.deploy("mem: 2048")
+    assert cluster.changes == []
+
+
+def test_server_that_does_not_listen_can_be_repaired(cluster: Cluster) -> None:
+    MySqlServer.session.configure_mock(side_effect=ConnectionCut("closed"))
+    assert cluster.deploy("mem: 2048") is Status.CHANGED
+
+
+def test_other_data_may_have_other_passwords(cluster: Cluster) -> None:
+    MySqlServer.session.configure_mock(side_effect=LoginRefused("Access denied"))
+    cluster.initialise("node2")
+    assert cluster.deploy("host: node2") is Status.CHANGED
+
+
+def test_refused_password_fails_the_plan_and_is_not_stored(
+    cluster: Cluster, open_chapter: Callable[..., MySql]
+) -> None:
+    MySqlServer.session.configure_mock(side_effect=LoginRefused("Access denied"))
+    chapter = open_chapter(cluster.text(), "plan")
+    files = [step for step in chapter._preparation() if isinstance(step, steps.PasswordFile)]
+    assert [claim.probe().holds for file in files for claim in file.preconditions("node1", Change(""))] == [False] * 2
+    chapter.deploy()
+    with pytest.raises(ChapterFailed, match="Access denied"):
+        chapter.finish()

@@ -1,0 +1,133 @@
+"""Checks that kill, deploy or push run once for a configuration, or on request.
+
+The result of such a drill stays in a file on hosts of the cluster, so every workstation finds it. The configuration
+consists of parameters, never of the current state: a plan and its apply then agree on whether the drill is due.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Literal
+
+from pydantic import BaseModel, ValidationError
+
+from runbook.events import emit
+from runbook.facts import Unknown
+from runbook.facts.files import text_of
+from runbook.hashing import sha256
+from runbook.remote.changing import begin_change
+from runbook.remote.checks import CheckResult
+from runbook.remote.engine.targets import NOT_SELECTED
+from runbook.remote.first_pass import require_fresh_facts
+from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.state_directory import state_path
+from runbook.site import Site
+from runbook.site.declared import DaemonRole
+
+
+class DrillNote(BaseModel):
+    """The last run of a drill that did not fail. `obstacle`: why it had no result, unless it `passed`."""
+
+    format: Literal[1] = 1
+    claim: str
+    configuration: str
+    record: str
+    passed: bool
+    obstacle: str = ""
+
+
+@dataclass(frozen=True)
+class RememberedDrill:
+    """The drill that checks `claim`, whose note is kept on `hosts`.
+
+    configuration: the parameters that the drill depends on and that its own chapter applies, as JSON values.
+    again: it was requested, whatever the note contains.
+    """
+
+    hosts: Hosts
+    claim: str
+    configuration: object
+    again: bool = False
+
+    def why_not_due(self) -> str:
+        """Return why an apply does not run the drill; an empty text if it does."""
+        if self.hosts.targets.selected is not None:
+            return f"{NOT_SELECTED}: the drill needs all hosts"
+        if self.again:
+            return ""
+        if note := self._note:
+            result = "passed" if note.passed else f"had no result ({note.obstacle})"
+            return f"not repeated without --active-checks: with these parameters the drill {result} in {note.record}"
+        for host, text in self._texts.items():
+            if isinstance(text, Unknown):
+                return f"{host}: could not determine whether the drill is due: {text}"
+        return ""
+
+    def conduct(self, perform: Callable[[], CheckResult]) -> CheckResult:
+        """Call `perform`, and note its result. If it raises, as a failed check of an apply does, the drill stays due.
+
+        Raises StepFailed and HostUnreachable, before the drill, if an earlier note cannot be removed.
+        """
+        require_fresh_facts()
+        if any(text is not None for text in self._texts.values()):
+            self._forget()
+        result = perform()
+        note = DrillNote(
+            claim=self.claim,
+            configuration=self._digest,
+            record=self.hosts.record,
+            passed=result.holds,
+            obstacle="" if result.holds else result.outcome.text,
+        )
+        self._write(note)
+        return result
+
+    def _forget(self) -> None:
+        self._begin_change()
+        self.hosts.run_checked(f"rm -f {quote(self._path)}")
+
+    def _write(self, note: DrillNote) -> None:
+        content = heredoc(note.model_dump_json().encode())
+        script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
+        self._begin_change()
+        for host, output in self.hosts.run(script).items():
+            if not output.ok:
+                emit(event="note", text=f"{host}: could not note the drill, so it may run again: {output.failure()}")
+
+    def _begin_change(self) -> None:
+        for host in self.hosts:
+            begin_change(host.name, f"note of the drill '{self.claim}'")
+
+    @property
+    def _note(self) -> DrillNote | None:
+        """The note for this configuration. That of one host is enough: another may be new."""
+        notes = (_parsed(text) for text in self._texts.values() if isinstance(text, str))
+        return next((note for note in notes if note and note.configuration == self._digest), None)
+
+    @cached_property
+    def _texts(self) -> dict[str, str | Unknown | None]:
+        return self.hosts.examine(lambda host: text_of(host, self._path))
+
+    @property
+    def _path(self) -> str:
+        return state_path("drills", f"{sha256(self.claim.encode())[:16]}.json")
+
+    @property
+    def _digest(self) -> str:
+        return sha256(json.dumps(self.configuration, sort_keys=True, default=str).encode())
+
+
+def distinct_settings(site: Site, role: DaemonRole) -> list[str]:
+    """Return the declared settings of a daemon for a `configuration`. A further host like the others adds nothing."""
+    return sorted({json.dumps(site.declared(host, role), sort_keys=True, default=str) for host in site.having(role)})
+
+
+def _parsed(text: str) -> DrillNote | None:
+    try:
+        return DrillNote.model_validate_json(text)
+    except ValidationError:  # half written, or of another format
+        return None
