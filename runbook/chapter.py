@@ -347,6 +347,7 @@ class Chapter(metaclass=OpensParameterFile):
     def hosts(self, role: str | None = None) -> Hosts:
         """Return the hosts with a role, or all hosts. Their connections stay open until `finish()`."""
         if self._hosts is None:
+            from runbook.remote.engine.undo_log import UndoLog
             from runbook.remote.hosts import Hosts  # a chapter that only uses HTTP need not load the engine
 
             hosts = Hosts.of(self._reachable, mode=self.mode, yes=self.yes)
@@ -358,7 +359,13 @@ class Chapter(metaclass=OpensParameterFile):
 
                 approval = replace(approval, second=SecondApproval(self.directory, self.site.allowed_signers))
             self._hosts = replace(
-                hosts, record=self.directory.name, approval=approval, targets=targets, choices=self.choices
+                hosts,
+                record=self.directory.name,
+                approval=approval,
+                targets=targets,
+                choices=self.choices,
+                rolls_back=self._terms.rolls_back,
+                undo=UndoLog(lambda: record.history_of(self.directory).undo_log),
             )
         return self._hosts.having(role) if role else self._hosts
 

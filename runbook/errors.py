@@ -53,9 +53,11 @@ class ResultError(RunbookError):
     """An error that carries a result: `result` holds what the call did before it failed, and notebooks show it.
 
     `displayed` is True once the notebook shows the result, so that it is not repeated with the message.
+    `keeps_hint` is True if a diagnosis must not replace the hint, such as the way on after a rollback.
     """
 
     displayed = False
+    keeps_hint = False
 
     @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None, *, result: object = None) -> None:
@@ -64,6 +66,7 @@ class ResultError(RunbookError):
 
     def explained(self, diagnosis: object, hint: str | None = None) -> Self:
         """Return the same error with the text of a diagnosis below its message, and another hint if one is given."""
+        hint = None if self.keeps_hint else hint
         return type(self)(f"{self.message}\n{diagnosis}", hint or self.hint, result=self.result)
 
 

@@ -100,7 +100,7 @@ def _in_mode(mode: str, without: Collection[str], help: str) -> click.Command:
 
 
 # A resumed rollout has the mode of its record, so a command that promises to change nothing resumes none.
-_OF_CHANGES = ("approve", "plan", "yes", "reason", "no_input", "max_concurrency", "max_errors")
+_OF_CHANGES = ("approve", "plan", "yes", "reason", "no_input", "max_concurrency", "max_errors", "no_rollback")
 _OF_CONTINUING = ("resume", "accept_changes", "retry_failed")
 
 plan = _in_mode("plan", (*_OF_CHANGES, *_OF_CONTINUING), "Show what `apply` would change on SITE. Changes nothing.")

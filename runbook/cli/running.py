@@ -40,6 +40,12 @@ _SCOPE_OPTIONS = (
         "already running are completed.  [default: no limit]",
     ),
     click.option(
+        "--no-rollback",
+        is_flag=True,
+        help="Leave a host whose restart fails as it is, for inspection; --resume then rolls it back. A slave that "
+        "stays down loses its tasks.",
+    ),
+    click.option(
         "--resume",
         metavar="RECORD",
         shell_complete=completion.records,

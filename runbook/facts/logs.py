@@ -5,6 +5,7 @@ Sources: journalctl(1); answers of systemd 219-19 and 219-78 (tests/payloads/cen
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -14,6 +15,7 @@ from runbook.facts.paths import FILE_SYSTEM
 SYSTEM_LOGS = ("/var/log/messages", "/var/log/syslog")
 """The general log of syslog on CentOS, and on Debian and Ubuntu."""
 
+_ENTRY = re.compile(r"\[ *(\d+\.\d+)\] \S+ [^ ]+: (.*)")
 _ABSENT = "No such file or directory"
 _NO_ENTRY = "Failed to get data: Cannot assign requested address"
 """What 219-19 prints with `-o cat` if no entry matches. Its status is 1 then, with any format."""
@@ -24,6 +26,11 @@ class LogLines:
     """Lines of a log, the oldest first."""
 
     lines: tuple[str, ...] = field(repr=False)
+
+    def messages_since(self, uptime: float) -> list[str]:
+        """Return the messages from a moment on, for lines of the journal in the format `short-monotonic`."""
+        entries = filter(None, map(_ENTRY.fullmatch, self.lines))
+        return [entry[2] for entry in entries if float(entry[1]) >= uptime]
 
 
 @dataclass(frozen=True)

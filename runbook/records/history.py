@@ -145,6 +145,10 @@ class History:
     valid_from: int = 1
     """The last attempt that ran all sections again. What an attempt before it completed no longer counts."""
     choices: dict[str, dict[str, str]] = field(default_factory=dict)
+    undo_log: dict[str, Entry] = field(default_factory=dict)
+    """The last entry of each host (`runbook.remote.engine.undo_log`)."""
+    rolled_back_in: int = 0
+    """The last attempt in which a rollback put files back."""
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -209,12 +213,28 @@ class History:
             for section in chapter.counted:
                 place = f"section {section.number}: " if section.number else ""
                 lines += [f"{place}{UNKNOWN}: {host}: {label}" for host, label in section.unknown]
+        return lines + self._open_restarts()
+
+    @property
+    def awaits_rollback(self) -> bool:
+        """Whether a rollback is due, and has not ended."""
+        return any(restart["failed"] is not None for entry in self.undo_log.values() for restart in entry["restarts"])
+
+    def _open_restarts(self) -> list[str]:
+        """Return a line for each restart that only this record can still roll back."""
+        lines = []
+        for host, entry in self.undo_log.items():
+            for restart in entry["restarts"]:
+                if restart["failed"] is not None:
+                    lines.append(f"{host}: the rollback of {restart['label']} is not finished; --resume completes it")
+                elif restart["former"]["instance"] and not restart["irreversible"]:
+                    lines.append(f"{host}: {restart['label']} is not known to be back; if not, --resume rolls it back")
         return lines
 
     @property
     def standing(self) -> list[str]:
         """What the chapters that were cut off have changed by their own account, and what to do next."""
-        return [line for chapter in self.last_runs for line in self._standing_of(chapter)]
+        return [line for chapter in self.last_runs for line in self._standing_of(chapter)] + self._open_restarts()
 
     def _standing_of(self, chapter: ChapterHistory) -> Sequence[str]:
         if self.stopped or chapter.outcome is Outcome.DIED:
@@ -311,6 +331,10 @@ class History:
                 self._begin_attempt(entry["attempt"], entry)
             case "stored":
                 self.stored[entry["chapter"], entry["name"]] = entry["value"]
+            case "undo_log":
+                self.undo_log[entry["host"]] = entry
+            case "rollback":
+                self.rolled_back_in = len(self.attempts)
             case "standing":
                 self._chapter(entry).standing = entry["lines"]
             case "chosen":

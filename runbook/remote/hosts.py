@@ -20,13 +20,17 @@ from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, text_of
 from runbook.paths import RECORD_VARIABLE
-from runbook.remote.checks import CheckOutcome, Precondition, check, require
+from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.fetching import host_facts
 from runbook.remote.engine.guarding import CallGuards, daemon_support, rules_of
+from runbook.remote.engine.restarts import CallRestarts
+from runbook.remote.engine.rollback import RollbackReport
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE, ProbedState, Step
 from runbook.remote.engine.targets import NOT_SELECTED, Targets
+from runbook.remote.engine.turns import Turns
+from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.engine.waves import Waves, foresee
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.approval import Approval
@@ -106,6 +110,7 @@ class Hosts:
     """Some or all hosts of a site, in one mode. Connections are opened on first use, and kept.
 
     `targets` limits the hosts that may be changed; the steps of the others are skipped, and `run` still reads them.
+    With `rolls_back=False`, a host whose restart fails stays as it is, for inspection.
     At the end of a `with` block, the connections of the whole site are closed.
     """
 
@@ -118,6 +123,8 @@ class Hosts:
     _fleet: _Fleet = field(repr=False, default_factory=lambda: _Fleet({}, ()))
     choices: Choices = field(default_factory=Choices, kw_only=True)
     concerns_daemons: bool = field(default=False, kw_only=True, repr=False)
+    rolls_back: bool = field(default=True, kw_only=True, repr=False)
+    undo: UndoLog = field(default_factory=UndoLog, kw_only=True, repr=False, compare=False)
 
     @classmethod
     def of(cls, site: Site, role: str | None = None, mode: Mode | str = Mode.PLAN, yes: bool = False) -> Hosts:
@@ -267,6 +274,9 @@ class Hosts:
         A service or package of the cluster's daemons gets the gates and preconditions that it has in the daemon's
         chapter. The hosts are then changed as by `rolling`, in the daemon's order.
 
+        If a service or container ran, and does not stay up after this run changed its settings, it is rolled back and
+        no further change is started.
+
         Raises ApplyFailed if a step failed or a host could not be reached. Raises GateRefused if a change was not
         approved; the hosts concerned then skip all changes of that wave and of later waves. Raises CheckFailed if the
         precondition of a step does not hold; no further change is started then. These errors carry the results of all
@@ -274,13 +284,18 @@ class Hosts:
         """
         runs, guards = self._probed(steps, name, deadline)
         if guards.rules and self.mode is Mode.APPLY:
-            return self._roll(steps, runs, _Turns(self.members).within(guards, runs), name, deadline)
-        waves = self._waves(steps)
-        waves.make(runs)
+            return self._roll(steps, runs, Turns(self.members).within(guards, runs), name, deadline)
         if self.mode is Mode.PLAN:
             foresee(self.approval, runs)
             self._fleet.installing.update((run.host, run.installing) for run in runs)
-        return _concluded(name, self.mode, runs, waves.stopped)
+        if self.mode is not Mode.APPLY:
+            return _concluded(name, self.mode, runs, None, RollbackReport())
+        waves, restarts = self._waves(steps), self._restarts(runs)
+        restarts.yield_to_unfinished()
+        waves.make(runs)
+        for run in restarts.runs:
+            restarts.confirm(run)
+        return _concluded(name, self.mode, runs, waves.stopped, restarts.conclude())
 
     def rolling(
         self,
@@ -293,6 +308,8 @@ class Hosts:
         deadline: float = DEADLINE,
         patience: float = 60.0,
         all_well: Callable[[Sequence[HostParameters]], CheckOutcome] | None = None,
+        works: Callable[[HostParameters], CheckOutcome] | None = None,
+        rollback_after: Callable[[], float] | None = None,
     ) -> ApplyResult:
         """Bring the hosts to the desired state one after the other, so that a quorum is never lost.
 
@@ -304,6 +321,9 @@ class Hosts:
         before: evaluates whether the cluster can do without a host. This must hold before the host is changed.
         until: evaluates whether a host is well. all_well: does so for several hosts, if that is faster.
         patience: seconds within which they must hold.
+        works: evaluates whether the daemon of a host does its job, with its old or its new settings (default: `until`).
+            A restart is rolled back if this held before it and no longer does, or if the daemon exits.
+        rollback_after: returns the seconds after which that happens, if `patience` would be too late.
 
         If one of them does not hold, a gate is refused, or a host fails or cannot be reached, the remaining hosts are
         not changed. Approval is requested once for all hosts. At its turn, each host gets its `steps` and its plan
@@ -316,8 +336,8 @@ class Hosts:
         if sorted(host.name for host in hosts) != sorted(host.name for host in self.members):
             raise ValueError(f"`order` must return each of {', '.join(host.name for host in self.members)} once")
         runs, guards = self._probed(steps, name, deadline)
-        turns = _Turns(hosts, (until,), before, all_well, patience).within(guards, runs)
-        return self._roll(steps, runs, turns, name, deadline)
+        turns = Turns(hosts, (until,), before, all_well, patience, (works or until,), rollback_after)
+        return self._roll(steps, runs, turns.within(guards, runs), name, deadline)
 
     def _probed(self, steps: Steps, name: str, deadline: float) -> tuple[list[HostRun], CallGuards]:
         """Begin a call: probe and plan on all hosts. Verify changes nothing and shows no gate, so it adds no guards."""
@@ -342,11 +362,24 @@ class Hosts:
         for run in runs:
             run.skip(f"not changed, because {names} cannot be changed")
 
-    def _roll(self, steps: Steps, probed: Sequence[HostRun], turns: _Turns, name: str, deadline: float) -> ApplyResult:
+    def _roll(self, steps: Steps, probed: Sequence[HostRun], turns: Turns, name: str, deadline: float) -> ApplyResult:
         runs, waves = {run.host: run for run in probed}, self._waves(steps)
         hosts, patience = turns.hosts, turns.patience
         names = [host.name for host in hosts]
-        if not any(run.failed for run in runs.values()):
+        restarts = replace(self._restarts(probed), health=turns.health(), rollback_after=turns.rollback_after)
+
+        def await_host(host: HostParameters) -> None:
+            try:
+                if not (runs[host.name].failed or waves.stopped):
+                    restarts.await_host(runs[host.name], partial(turns.is_well, host))
+            except CheckFailed as error:
+                waves.stopped = error
+
+        if not restarts.yield_to_unfinished():
+            for host in hosts:  # an interrupted call has restarted these, and has not seen them come back
+                if self.targets.include(host.name) and runs[host.name].finished and restarts.open_on(runs[host.name]):
+                    await_host(host)
+        if not (waves.stopped or any(run.failed for run in runs.values())):
             waves.ask([runs[name] for name in names])
         watched = self._watched(steps, deadline) if not all(run.finished for run in runs.values()) else set()
         for position, host in enumerate(hosts):
@@ -366,13 +399,11 @@ class Hosts:
                 conditions.append(
                     Precondition(f"the cluster can do without {host.name}", partial(turns.before, host), patience)
                 )
+            restarts.before_turn(run)
             waves.make([run], conditions)
-            if any(result.status is Status.CHANGED for result in run.results) and not (run.failed or waves.stopped):
-                try:
-                    require([Precondition(f"{host.name} is back", partial(turns.is_well, host), patience)])
-                except CheckFailed as error:
-                    waves.stopped = error
-        return _concluded(name, self.mode, list(runs.values()), waves.stopped)
+            if any(result.status is Status.CHANGED for result in run.results) or restarts.open_on(run):
+                await_host(host)
+        return _concluded(name, self.mode, probed, waves.stopped, restarts.conclude())
 
     def _watched(self, steps: Steps, deadline: float) -> set[str]:
         """Return the hosts that must be well during a rolling change: those selected, and others without difference."""
@@ -383,6 +414,15 @@ class Hosts:
         answers = run_concurrently(is_watched, self.members, workers=OPENING)
         return {host.name for host, watched in zip(self.members, answers, strict=True) if watched}
 
+    def _restarts(self, runs: Sequence[HostRun]) -> CallRestarts:
+        selected = [run for run in runs if self.targets.include(run.host)]
+        names = {run.host for run in runs}
+        outside = [self._run(host, (), DEADLINE) for host in self.whole_site().selected() if host.name not in names]
+        restarts = CallRestarts(selected, outside, self.undo, self.approval, rolls_back=self.rolls_back)
+        if any(map(restarts.open_on, selected)):
+            require_fresh_facts()
+        return restarts
+
     def _waves(self, steps: Steps) -> Waves:
         hosts = {host.name: host for host in self.members}
         return Waves(self.approval, self.targets, lambda name: _steps_of(hosts[name], steps))
@@ -390,6 +430,7 @@ class Hosts:
     def _run(self, host: HostParameters, steps: Steps, deadline: float) -> HostRun:
         session = self._fleet.sessions[host.name]
         run = HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
+        run.undo = self.undo
         if self.concerns_daemons:
             run.support = partial(daemon_support, self.site, host)
         run.installing = self._fleet.installing.get(host.name, "")
@@ -401,33 +442,6 @@ class Hosts:
             if not self.targets.include(run.host):
                 run.skip(NOT_SELECTED)
         return runs
-
-
-@dataclass(frozen=True)
-class _Turns:
-    """The hosts of a rolling change in order, and what must hold between them (see `Hosts.rolling`)."""
-
-    hosts: Sequence[HostParameters]
-    until: tuple[Callable[[HostParameters], CheckOutcome], ...] = ()
-    before: Callable[[HostParameters], CheckOutcome] | None = None
-    all_well: Callable[[Sequence[HostParameters]], CheckOutcome] | None = None
-    patience: float = 0.0
-
-    def within(self, guards: CallGuards, runs: Sequence[HostRun]) -> _Turns:
-        """Return the turns that also keep the rules of the daemons which the runs may change."""
-        if not guards.rules or all(run.finished for run in runs):
-            return self
-        patience = max(self.patience, guards.patience)
-        return _Turns(guards.order(self.hosts), (guards.is_well, *self.until), self.before, None, patience)
-
-    def is_well(self, host: HostParameters) -> CheckOutcome:
-        for until in self.until:
-            if not (outcome := until(host)).holds:
-                break
-        return outcome
-
-    def are_well(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
-        return self.all_well(hosts) if self.all_well else _each_is_well(self.is_well, hosts)
 
 
 def _steps_of(host: HostParameters, steps: Steps) -> Sequence[Step]:
@@ -451,13 +465,6 @@ def _ended(failed: Sequence[str], stopped: GateRefused | CheckFailed | None) -> 
     return f"not changed, because of an earlier host: {stopped.message}" if stopped else None
 
 
-def _each_is_well(until: Callable[[HostParameters], CheckOutcome], hosts: Sequence[HostParameters]) -> CheckOutcome:
-    for host, outcome in zip(hosts, run_concurrently(until, hosts), strict=True):
-        if not outcome.holds:
-            return replace(outcome, text=f"{host.name} is not: {outcome.text}")
-    return CheckOutcome(True, first([host.name for host in hosts], 20))
-
-
 def _announce(name: str, mode: Mode, runs: Sequence[HostRun]) -> None:
     """Report which steps a call has on each host, so that they can be shown before they have results."""
     if steps := {run.host: [step.label for step in run.steps] for run in runs if run.steps}:
@@ -471,22 +478,27 @@ def _look(runs: Sequence[HostRun]) -> None:
 
 
 def _concluded(
-    name: str, mode: Mode, runs: Sequence[HostRun], stopped: GateRefused | CheckFailed | None
+    name: str, mode: Mode, runs: Sequence[HostRun], stopped: GateRefused | CheckFailed | None, rollback: RollbackReport
 ) -> ApplyResult:
     """Return the result of a call, or raise the error that ended it."""
     result = ApplyResult(name, mode, tuple(result for run in runs for result in run.results))
+    error: ApplyFailed | GateRefused | CheckFailed | None = stopped
     if result.failed:
         count = len({failed.host for failed in result.having(*BAD)})
         more = f"\n{stopped.message}" if stopped else ""
-        raise ApplyFailed(
+        error = ApplyFailed(
             f"{name or 'steps'}: {count} of {len(runs)} hosts failed\n{result.problems()}{more}",
             "fix the errors above, then run again; completed steps are skipped",
-            result=result,
         )
-    if stopped is not None:
-        stopped.result = result
-        raise stopped
-    return result
+    if rollback.lines:
+        error = error or ApplyFailed(f"{name or 'steps'}: a restart by an earlier attempt has failed")
+        error.message = "\n".join([error.message, *rollback.lines])
+        if rollback.hint:
+            error.hint, error.keeps_hint = rollback.hint, True
+    if error is None:
+        return result
+    error.result = replace(result, results=(*result.results, *rollback.results))
+    raise error
 
 
 def _record() -> str:

@@ -55,6 +55,7 @@ class RolloutRequest:
     yes, approving: approval of all gates in advance, and of some.
     notebooks, outputs: the directories of the notebooks and of the records.
     cell_timeout: the seconds for which a cell may be silent.
+    rolls_back: whether a restart that fails is rolled back. No record keeps this, so `--resume` rolls it back later.
     sequential: run one chapter at a time also where several may run side by side.
     resumed, retried, fleet: set for `--resume`, for `--retry-failed`, and for a site of a fleet run.
     earlier_plan: the reviewed plan of the attempt that is resumed. It limits the changes, and approves nothing.
@@ -78,6 +79,7 @@ class RolloutRequest:
     outputs: Path = Path("outputs")
     cell_timeout: int = CELL_TIMEOUT
     sequential: bool = False
+    rolls_back: bool = True
     resumed: Resumption | None = None
     earlier_plan: ReviewedPlan | None = None
     retried: Retried | None = None
@@ -117,6 +119,7 @@ class RolloutRequest:
             outputs=options.get("outputs") or upwards(cls.outputs),
             cell_timeout=options.get("cell_timeout") or cls.cell_timeout,
             sequential=options.get("sequential", cls.sequential),
+            rolls_back=not options.get("no_rollback"),
             resumed=resumed,
             retried=options.get("retried"),
             fleet=options.get("fleet"),

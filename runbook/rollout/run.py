@@ -172,13 +172,13 @@ class _Rollout:
             consent = self.request.approving.consent(chapter)
             if plan := self.request.approving.plan or self.request.earlier_plan:
                 consent = replace(consent, limit=current_limit(plan, self.recording.directory))
-            shares_facts = chapter in self._sharing
             return replace(
                 self.prepared.terms,
                 consent=consent,
                 terminal=person is not None,
-                shares_facts=shares_facts,
                 active_checks=self.request.active_checks,
+                shares_facts=chapter in self._sharing,
+                rolls_back=self.request.rolls_back,
             )
 
         return supervising(terms, self.recording.check_lock, person, self.request.choices, self.facts)

@@ -22,13 +22,14 @@ from typing import Any, ClassVar
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
-from runbook.facts.containers import ContainerDetails, InspectedContainer
+from runbook.facts.containers import ContainerDetails, ContainerLog, InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
 from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import Listener
 from runbook.remote.diff import ABSENT, before_after, compare_values
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.restartable import DaemonReading, Restartable
+from runbook.remote.engine.step import Change, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret, mask, mask_data
 from runbook.site import Role, Site
@@ -43,9 +44,10 @@ from runbook.steps.container_host import (
     starting_units,
 )
 from runbook.steps.container_options import can_pass, create_options, mounts
+from runbook.steps.container_rollback import return_of
 from runbook.steps.daemons import roles_of_containers
 from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
-from runbook.steps.services import steady
+from runbook.steps.services import LOG_LINES, steady
 
 TASK_PREFIX = "mesos-"
 """The name prefix of the containers in which a slave runs tasks, as the document's `docker ps` shows (5.3)."""
@@ -108,7 +110,7 @@ def way_out(holder: Published) -> str:
 
 
 @dataclass(frozen=True)
-class Container(Step):
+class Container(Restartable):
     """A running container with this image, restart policy and command.
 
     ports: maps each host port to a TCP port in the container.
@@ -195,6 +197,7 @@ class Container(Step):
                 gate=self.gate,
                 consequence=self._consequence(inspected, kept),
                 content=self._successor(inspected, kept, host).encode(),
+                keeps_former=True,
             )
         return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign)
 
@@ -351,7 +354,35 @@ class Container(Step):
             parts.append(f"these settings are kept: {', '.join(others)}")
         return f"{_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
 
+    def read_daemon(self, state: str) -> DaemonReading:
+        host, settings = host_of(state), tuple(map(_directory, self.volumes))
+        inspected = self._own(host)
+        if not _is_up(inspected):  # one with another name may be taken over
+            holders, _ = port_holders(host, self.name, self.ports)
+            inspected = next((holder.inspected for holder in holders), None)
+        if inspected is None or not _is_up(inspected):
+            return DaemonReading("", settings)
+        details = {"name": _name(inspected), "restart": _policy(inspected["HostConfig"].get("RestartPolicy") or {})}
+        return DaemonReading(inspected["Id"], settings, details=details)
+
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        return return_of(former, self.name)
+
+    def has_returned(self, state: str, former: DaemonReading, failed: str) -> bool:
+        container = named_container(host_of(state), former.details["name"])
+        return container is not None and container.id == former.instance and _is_up(container.inspected)
+
+    def last_log_lines(self, state: str) -> Sequence[str]:
+        log = host_of(state).value(ContainerLog(self.name, LOG_LINES))
+        return log.lines if log else ()
+
+    def discard_script(self, former: DaemonReading) -> str:
+        return f"docker rm {quote(former.instance)} >/dev/null\n"
+
     def script(self, change: Change) -> str:
+        if change.is_rollback:
+            functions = steady() + _UP.format(name=quote(change.observed), tries=START_TRIES, loops=LOOPS)
+            return f"{functions}\n{(change.content or b'').decode()}up || {{ report; exit 1; }}\n"
         if not change.actions:
             return NO_DOCKER
         name, actions = quote(self.name), change.actions
@@ -364,8 +395,8 @@ class Container(Step):
             lines.append(f"docker rm {name} >/dev/null")
         if actions[-1] == "replace":
             stop = _REPLACE.format(name=name, old=quote(f"{self.name}.replaced"), policy=quote(_POLICY))
-            run = f"{self._run(change, 'back')}\nup || {{ report || :; back; }}"
-            return "\n".join([*lines, self._require_image(), stop, run, _DONE])
+            end = "up || { report; exit 1; }\n" if change.is_revocable else _DONE_OR_BACK
+            return "\n".join([*lines, self._require_image(), stop, self._run(change, "back"), end])
         commands = {
             "rename": f'docker rename "$id" {name}',
             "update": f'docker update --restart {quote(self.restart)} "$id"',
@@ -489,6 +520,10 @@ def _refuse_processes(held: Sequence[Listener]) -> None:
         )
 
 
+def _is_up(inspected: Mapping[str, Any] | None) -> bool:
+    return inspected is not None and inspected["State"]["Running"] and not inspected["State"].get("Restarting")
+
+
 def _name(inspected: Mapping[str, Any]) -> str:
     name: str = inspected["Name"]
     return name.removeprefix("/")
@@ -552,7 +587,8 @@ made=''
 docker stop "$id" >/dev/null
 docker rename "$id" {old}
 docker update --restart no "$id" >/dev/null || back"""
-_DONE = 'docker rm "$id" >/dev/null\n'
+# The engine rolls back only to a container that ran. A stopped one must not be lost either: it has the settings.
+_DONE_OR_BACK = 'up || { report || :; back; }\ndocker rm "$id" >/dev/null\n'
 
 
 def _policy(policy: Mapping[str, Any]) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook.errors import StepFailed
@@ -206,10 +206,12 @@ class File(_FileStep):
         desired = _attributes(self.mode, self.owner, self.group)
         attributes = compare_values(_current_attributes(present, desired), desired)
         digest = host.need(FileDigest(self.path)) if present.content is None else sha256(present.content)
+        irreversible = f"{self.path} is secret, so no copy of it is kept" if self.secret else ""
         if digest == sha256(self._bytes):
-            return self._set(host, digest, attributes)
+            change = self._set(host, digest, attributes)
+            return change and replace(change, irreversible=irreversible)
         diff = self._diff(present, digest) + before_after(attributes)
-        return Change("replace content", diff, observed=digest, content=self._bytes)
+        return Change("replace content", diff, observed=digest, content=self._bytes, irreversible=irreversible)
 
     def reviewed(self, change: Change) -> Sequence[str]:
         if self.secret:
@@ -399,6 +401,9 @@ class Directory(StateStep):
         if present.kind != "directory":
             raise StepFailed(f"{self.path} exists and is not a directory", "inspect the host; nothing was changed")
         return compare_values(_current_attributes(present, desired), desired)
+
+    def rewrites(self, change: Change) -> Sequence[str]:
+        return ()
 
     def script(self, change: Change) -> str:
         path, owner = quote(self.path), quote(f"{self.owner}:{self.group}")

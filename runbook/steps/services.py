@@ -11,11 +11,13 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus, text_of
+from runbook.facts.logs import JournalLines
 from runbook.facts.processes import HostProcess, Process, ProcessDetails
 from runbook.facts.system import Clock, Platform, SupportLevel, support_for
 from runbook.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.step import Change, StateStep, check_name, check_path, host_of
 from runbook.remote.probes import HOST_PROCESSES
 from runbook.remote.ssh.shell import quote
@@ -27,6 +29,9 @@ STEADY = 2.0
 
 _SAME_CLOCK = 1.0
 """Seconds by which two readings of one moment may differ unless the clock was set between them."""
+
+LOG_LINES = 1000
+"""The lines that are read from the log of a daemon that did not come back. Its usage may take several hundred."""
 
 _UNTIL_BOOT = "enabled-runtime"
 """The UnitFileState after `systemctl enable --runtime`, whose links are gone after the next boot."""
@@ -98,13 +103,16 @@ def pending_paths(change: Change) -> frozenset[str]:
 
 
 @dataclass(frozen=True)
-class _Guarded(StateStep, DaemonStep):
+class _Guarded(StateStep, DaemonStep, Restartable):
     """A service whose changes have the preconditions of `guard`."""
 
     guard: Guard | None = field(default=None, kw_only=True, compare=False, repr=False)
+    irreversible: str = field(default="", kw_only=True, repr=False)
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change = super().plan(state, pending)
+        if change and self.irreversible:
+            change = replace(change, irreversible=self.irreversible)
         return replace(change, observed="\n".join(sorted(pending))) if change and self.guard else change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
@@ -127,6 +135,8 @@ class Service(_Guarded):
     may_end_once: the process is expected to end just after its start; it is then started a second time.
     guard: returns what must hold just before a change, such as a quorum of the other hosts.
     has_guards: for a daemon of the cluster, do not add the guards, gates and order of its chapter.
+    irreversible: why a restart that fails must not be rolled back, such as a migration of its data. Otherwise the
+        watched files and the unit's files are put back as far as this run has changed them.
 
     Sources: systemctl(1); the units of Mesos have Restart=always.
     """
@@ -276,6 +286,32 @@ class Service(_Guarded):
             units = (*self._files, *(f"{file}.d" for file in self._files))
             changed += [path for path in self.restart_if_newer if path.startswith(units) and path not in changed]
         return changed
+
+    @property
+    def keeps_running(self) -> bool:
+        return self.running
+
+    def read_daemon(self, state: str) -> DaemonReading:
+        unit = self.unit_on(host_of(state))
+        instance = f"{unit.main_pid} since {unit.active_since}" if unit.active in ("active", "reloading") else ""
+        settings = (*self.restart_if_newer, *self._files, *(f"{file}.d" for file in self._files))
+        return DaemonReading(instance, settings, details={"consequence": self.consequence})
+
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        """The gate is asked again only if the consequence is no longer the one that was approved."""
+        runs = bool(self.read_daemon(state).instance)
+        change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
+        if self.gate and (runs or self.gates_start) and self.consequence != former.details.get("consequence"):
+            return change.with_gate(self.gate, self.consequence)
+        return change
+
+    def last_log_lines(self, state: str) -> Sequence[str]:
+        host = host_of(state)
+        started = int(self.unit_on(host).properties.get("ExecMainStartTimestampMonotonic") or 0) / 1e6
+        # What a start script passes to `logger` is not always listed under its unit.
+        output = f"_SYSTEMD_UNIT={self._unit}", "+", f"SYSLOG_IDENTIFIER={self.name}"
+        journal = host.need(JournalLines(("-b", "-n", str(LOG_LINES), *output), LOG_LINES, "short-monotonic"))
+        return journal.messages_since(started)
 
     def script(self, change: Change) -> str:
         name = quote(self.name)
@@ -454,6 +490,24 @@ class CommandService(_Guarded):
         action = "start" if self.running else "stop"
         return Change(action, before_after(differences), actions=(action,))
 
+    @property
+    def keeps_running(self) -> bool:
+        return self.running
+
+    def read_daemon(self, state: str) -> DaemonReading:
+        process = self.process_on(host_of(state))
+        if process is None:
+            return DaemonReading("", self.restart_if_newer)
+        instance = f"{process.pid} since {process.started}"
+        return DaemonReading(instance, self.restart_if_newer, details={"user": process.user})
+
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        # The script takes these variables from the process, which is no longer the former one.
+        variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items()).encode()
+        if self.read_daemon(state).instance:
+            return Change("restart", content=variables, actions=("stop", "start"))
+        return Change("start", content=variables, actions=("start",))
+
     def script(self, change: Change) -> str:
         fields = {
             "name": quote(self.name),
@@ -474,7 +528,10 @@ class CommandService(_Guarded):
 
     def _prepare(self, change: Change) -> str:
         """Return the sh text that runs before the daemon is stopped. It fails if the user cannot be assumed."""
-        return f'{self._choose_user()}(cd / && as_user "$user" true) || exit 1\n' if starts(change) else ""
+        if not starts(change):
+            return ""
+        choice = (change.content or b"").decode() if change.is_rollback else self._choose_user()
+        return f'{choice}(cd / && as_user "$user" true) || exit 1\n'
 
     def _choose_user(self) -> str:
         return f"user={quote(self.user)}\n" if self.user else "user=$(running_user || id -un)\n"

@@ -27,7 +27,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble
 
-from . import approvers, bastion, own_apps, search
+from . import approvers, bad_values, bastion, own_apps, search
 from .simulation import Patching, simulated
 
 
@@ -151,6 +151,9 @@ DEFECTS = {
     "a slave is upgraded before the masters": Defect(_no_order, "23", "order", 1),
     "a forbidden tunnel is replaced by a direct connection": Defect(bastion.falls_back, "routes", "route", 3),
     "an ensemble out of reach counts as down": Defect(bastion.out_of_reach_is_down, "routes", "lock", 2),
+    "a value that stops a daemon stays": Defect(bad_values.nothing_is_taken_back, "bad", "rollback", 1),
+    "other hosts keep that value": Defect(bad_values.other_hosts_keep_the_value, "bad", "rollback", 1),
+    "a kill loses the way back": Defect(bad_values.a_kill_loses_the_way_back, "bad", "rollback", 1),
     "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore", 1),
     "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup", 1),
     "the empty schedule of a restarted master is saved": Defect(_any_master_answers, "backup", "backup", 60),

@@ -109,6 +109,8 @@ def _files(model: Shown, host: Host) -> None:
     model.write(BOOT_ID.path, "1").write(OWN_CGROUPS.path, "1:name=systemd:/\n").write("/usr/bin/java", "", mode=0o755)
     for path, text in host.files.items():
         model.write(path, text, EPOCH + host.modified[path], mode=host.modes.get(path, 0o644))
+    for path, (text, modified) in host.kept.items():
+        model.write(path, text, EPOCH + modified)
     for path in host.directories:
         model.mkdir(path, host.modes.get(path, 0o755))
     for path in host.data:

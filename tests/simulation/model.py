@@ -34,6 +34,8 @@ RESTART = 20.0
 """RestartSec of the unit of a slave."""
 NEVER_STARTS = "crash"
 """The command of an app whose new tasks fail. Its deployment never ends, and the old tasks keep running."""
+EXITS, HANGS = "666", "667"
+"""A daemon with the first in one of its files exits at its start. With the second it is stuck."""
 TASK_CPUS = 0.5
 STATE, FRAMEWORK = "/marathon", "00000000-0000-0000-0000-000000000000-0000"
 """The root of Marathon's znodes, and its id in Mesos."""
@@ -108,6 +110,8 @@ class Host:
     lost: bool = False
     delay: float = 3.0
     spoiled: set[str] = field(default_factory=set)
+    kept: dict[str, tuple[str, float]] = field(default_factory=dict)
+    """The content and the time of each file that the product keeps for a rollback."""
 
 
 @dataclass
@@ -275,6 +279,9 @@ class Cluster:
         needed = {ZOOKEEPER: MYID if servers else ZOO_CFG, MASTER: QUORUM, SLAVE: RESOURCES}[daemon]
         if needed not in host.files:
             raise Refused(f"{needed} is missing")
+        settings = "".join(text for path, text in host.files.items() if path.startswith(f"/etc/{daemon}/"))
+        if EXITS in settings:
+            raise Refused("invalid value")
         if daemon == SLAVE:
             if host.registration and host.registration.resources != host.files[RESOURCES]:
                 host.refused = host.files[RESOURCES]
@@ -285,7 +292,8 @@ class Cluster:
                 return
         started, ready_at = self._tick(), self._after(host.delay)
         self._after(2 * host.delay)
-        process = Process(self._number(), started, ready_at, dict(host.files), daemon in host.spoiled, servers)
+        is_stuck = daemon in host.spoiled or HANGS in settings
+        process = Process(self._number(), started, ready_at, dict(host.files), is_stuck, servers)
         host.processes[daemon] = process
         self.settle()
 

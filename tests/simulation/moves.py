@@ -30,7 +30,7 @@ class Setup:
 
     `subject`: the chapters that it rolls out (`123`), or `drain`, `members` or `backup`. `bare`: nothing is rolled out
     yet. `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied
-    to it.
+    to it. `bad_values`: the operator sets values with which a daemon does not work.
     """
 
     subject: str
@@ -39,6 +39,7 @@ class Setup:
     web: int = 0
     files: bool = False
     packs: bool = False
+    bad_values: bool = False
 
     __repr__ = sparse_repr
 

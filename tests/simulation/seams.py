@@ -44,7 +44,7 @@ from runbook.services.mysql.client import MySqlServer
 from runbook.services.syslog import steps as syslog
 from runbook.site import Site
 
-from . import facts, network, shell
+from . import bad_values, facts, network, shell
 from .invariants import Entry, check_data
 from .model import Cluster, Host, Refused
 from .network import NotModelled
@@ -154,7 +154,7 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     if kind == "probe":
         return Frame("" if piece.text == NO_PROBE else shell.probe(host, planned.step), status=0)
     try:
-        with process.acting(host.name, planned.step.label):
+        with process.acting(host.name, planned.step.label), bad_values.keeping(host, piece.text):
             shell.perform(process.cluster, host, planned.step, planned.attempted)
     except Refused as refused:
         return Frame(err=str(refused), status=1)
@@ -277,6 +277,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(http, "RoutedPools", lambda **options: set())
         patch.setattr(subprocess, "Popen", _reboot)
         patch.setattr("runbook.operations.drain.chapter.command_lock", lambda site, host: nullcontext())
+        patch.setattr(chapter.record, "history_of", lambda directory: World.process.record.history)
         patch.setattr(Recording, "open", _recording)
         patch.setattr(chapter.Channel, "of_environment", lambda: _NO_DISPLAY)
         patch.setattr(Site, "load", _load)

@@ -11,6 +11,8 @@ import io
 import re
 import tarfile
 
+from runbook.remote.engine.former_files import FormerFile
+from runbook.remote.engine.rollback import FormerDaemon
 from runbook.remote.engine.step import Change, Step
 from runbook.services.common.daemon.drift import StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
@@ -64,6 +66,13 @@ def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
                 cluster.write(host, step.path, change.content.decode())
             if isinstance(step, File):
                 host.modes[step.path] = int(step.mode, 8)
+        case FormerFile(kept) if copy := host.kept.get(f"{kept.directory}/copy"):
+            cluster.write(host, kept.path, copy[0])
+            host.modified[kept.path] = copy[1]
+        case FormerFile(kept):
+            cluster.remove(host, kept.path)
+        case FormerDaemon():
+            perform(cluster, host, step.daemon, change)
         case Package():
             cluster.write(host, PACKAGE, step.version)
         case Directory():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import copy
 import functools
 import hashlib
 import io
@@ -20,7 +21,7 @@ import pytest
 from runbook.remote.ssh import routes
 from runbook.services.marathon.checks import UNFINISHED
 
-from . import approvers, backups, bastion, commands, seams, shortcuts
+from . import approvers, backups, bad_values, bastion, commands, seams, shortcuts
 from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
@@ -108,6 +109,7 @@ class Simulation:
             container = {"type": "DOCKER", "docker": {"image": "files"}, "volumes": [volume]}
             self.cluster.deploy({"id": "/files", "instances": 1, "container": container, **app})
         self.cluster.wait(PAUSE)
+        self._before_bad_values = copy.deepcopy(self.cluster) if setup.bad_values else None  # until an incident
 
     def play(self, move: Move) -> None:
         self.moves.append(move)
@@ -123,9 +125,13 @@ class Simulation:
                 self.run(move)
         self.cluster.wait(PAUSE)
         check_data(self.cluster)
+        if self._before_bad_values and isinstance(move, Command) and not self.runs[-1].crashed:
+            bad_values.check_taken_back(self.cluster, self._before_bad_values)
 
     def _note(self, incident: Incident | None) -> None:
         self._converged = self._undisturbed = False
+        if incident is not None:
+            self._before_bad_values = None
         if incident is not None and incident.kind == "kill":
             self._killed.append(incident)
 
@@ -266,6 +272,8 @@ class Simulation:
     def _repair(self) -> None:
         """Do what the product leaves to the operator, as its hints say."""
         cluster, parameters = self.cluster, self.parameters
+        if self.setup.bad_values:
+            parameters = self.setup.parameters
         Incident("repair").happen(cluster)
         for incident in self._killed:
             host, daemon = cluster.hosts[incident.host], incident.daemon

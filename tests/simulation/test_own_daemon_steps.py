@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -16,8 +17,9 @@ from runbook.services.guarding.step import JudgedStep
 from runbook.steps import File, Package, Service
 
 from . import commands, facts, shell
+from .bad_values import check_taken_back
 from .commands import Run
-from .model import MASTER, SLAVE, ZOOKEEPER, Cluster, Host
+from .model import EXITS, MASTER, SLAVE, ZOOKEEPER, Cluster, Host
 from .moves import Command, Edit, Incident, Setup
 from .parameters import Parameters
 from .simulation import Simulation, _file, simulated
@@ -83,7 +85,7 @@ def own(simulation: Simulation) -> Iterator[Own]:
 
 
 def changed(run: Run) -> list[str]:
-    return [host for host, what in run.judge.changes if not what.startswith("file")]
+    return [host for host, what in run.judge.changes if not what.startswith(("file", "rollback"))]
 
 
 @pytest.mark.parametrize("rolling", [False, True])
@@ -124,6 +126,16 @@ def test_no_slave_follows_one_that_is_not_back(simulation: Simulation, own: Own)
     run = own(restart("mesos-agent"))
     assert "node2 is back" in str(run.error)
     assert changed(run) == ["node1", "node2"]
+    assert "node2: the rollback failed" in str(run.error)  # the setting was not the cause
+
+
+@pytest.mark.parametrize("daemon", [MASTER, SLAVE, ZOOKEEPER])
+def test_a_daemon_that_exits_is_rolled_back(simulation: Simulation, own: Own, daemon: str) -> None:
+    path, before = f"/etc/{daemon}/external_log_file", deepcopy(simulation.cluster)
+    run = own([File(path, EXITS), Service(daemon, enabled=None, restart_if_newer=(path,))])
+    assert "runs again, and is well" in str(run.error)
+    assert len(changed(run)) == 1
+    check_taken_back(simulation.cluster, before)
 
 
 def test_the_package_of_mesos_is_an_upgrade(simulation: Simulation, own: Own) -> None:

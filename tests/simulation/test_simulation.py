@@ -33,6 +33,7 @@ SCENARIOS = {
     "members": 15,
     "backup": 15,
     "routes": 15,
+    "bad": 20,
 }
 """How many scenarios are played about each subject."""
 DEAR = ("2", "3", "23")

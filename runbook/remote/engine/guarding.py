@@ -32,6 +32,12 @@ class DaemonRules(Protocol):
     def is_well(self, host: HostParameters) -> CheckOutcome:
         """Check that the next host may follow this one."""
 
+    def works(self, host: HostParameters) -> CheckOutcome:
+        """Check that the daemon does its job on a host, with whatever settings."""
+
+    def rollback_after(self) -> float:
+        """Return the seconds after which a restart is rolled back if the daemon is not back."""
+
 
 def rules_of(hosts: object, role: Role) -> DaemonRules:
     """Return the rules of the daemon with a role, for these `Hosts`. Raises RunbookError if none are installed.
@@ -99,10 +105,21 @@ class CallGuards:
             hosts = [*others, *self.rules[role].order([host for host in hosts if role in host.roles])]
         return hosts
 
+    def rollback_after(self) -> float:
+        """Return the seconds for which the most urgent of these daemons may be away."""
+        return min(rules.rollback_after() for rules in self.rules.values())
+
     def is_well(self, host: HostParameters) -> CheckOutcome:
+        """Check that the next host may follow this one."""
+        return self._for_all(host, lambda rules: rules.is_well(host))
+
+    def works(self, host: HostParameters) -> CheckOutcome:
         """Check that these daemons work on a host."""
+        return self._for_all(host, lambda rules: rules.works(host))
+
+    def _for_all(self, host: HostParameters, check: Callable[[DaemonRules], CheckOutcome]) -> CheckOutcome:
         outcome = CheckOutcome(True, f"{host.name} has none of the daemons")
         for role in sorted(self.rules.keys() & set(host.roles)):
-            if not (outcome := self.rules[role].is_well(host)).holds:
+            if not (outcome := check(self.rules[role])).holds:
                 break
         return outcome

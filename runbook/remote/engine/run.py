@@ -27,7 +27,9 @@ from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_fa
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.guarding import leave_out
 from runbook.remote.engine.prediction import unknown_until
+from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.step import ANYTHING, NO_PROBE, Change, ProbedState, Step, host_of, planning_on
+from runbook.remote.engine.undo_log import UndoLog, limit_of_rollback
 from runbook.remote.gates.limit import FileMarks
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
@@ -116,6 +118,8 @@ class HostRun:
     installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
         sets it if it finds the first.
     ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
+    undo: where the changes are logged for a rollback. was_well: whether the host's daemon worked before them.
+    failed_scripts: the labels of the steps whose script has exited with an error.
     """
 
     session: SshSession
@@ -130,6 +134,9 @@ class HostRun:
     choices: Choices = field(default_factory=Choices, kw_only=True)
     installing: str = field(default="", kw_only=True)
     ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
+    undo: UndoLog | None = field(default=None, kw_only=True)
+    was_well: bool = field(default=False, init=False)
+    failed_scripts: set[str] = field(default_factory=set, init=False)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
     _reconnects: int = 0
@@ -178,6 +185,41 @@ class HostRun:
     def file_marks(self, step: Step) -> FileMarks:
         """Return the marks of the files of one of the steps, at its last probe."""
         return marks_of_step(step, next(run.state for run in self._runs if run.step is step))
+
+    @property
+    def daemons(self) -> dict[str, Restartable]:
+        """The steps that keep a daemon running, with their guards, by label."""
+        return {run.step.label: daemon for run in self._runs if (daemon := as_daemon(run.step))}
+
+    @property
+    def has_broken_daemon(self) -> bool:
+        """Whether the script of a restart has failed, after this run changed something for a daemon that ran."""
+        restarts = self.undo[self.host].restarts if self.undo and self.failed_scripts else ()
+        return any(restart.former.instance and restart.label in self.failed_scripts for restart in restarts)
+
+    def with_steps(self, steps: Sequence[Step]) -> HostRun:
+        """Return a new run on this host, whose changes are not rolled back."""
+        return HostRun(self.session, steps, self.mode, self.record, self.seconds)
+
+    def state_of(self, step: Step) -> str:
+        """Probe one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
+        other = self.with_steps([step])
+        other._probe()
+        (run,) = other._runs
+        if run.error is not None:
+            raise run.error
+        return run.state
+
+    def read_daemon(self, label: str) -> DaemonReading:
+        """Read one of the `daemons` now. Raises what `state_of` raises."""
+        daemon = self.daemons[label]
+        return daemon.read_daemon(self.state_of(daemon))
+
+    def run_script(self, script: str) -> None:
+        """Run the deferred end of a recorded change. Raises StepFailed, and the errors of a connection."""
+        (frame,) = self.session.execute([Piece("0", script)], self._deadline, exclusive=True).frames.values()
+        if frame.status:
+            raise StepFailed(mask(frame.err.strip()) or f"exited with status {frame.status}")
 
     def guarded(self, action: Callable[[], None]) -> None:
         """Call `action`, and turn an error into results of the remaining steps, so that the other hosts continue.
@@ -330,7 +372,7 @@ class HostRun:
 
     def _pieces(self) -> list[Piece]:
         """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
-        pieces, left = [], self._left
+        pieces, left, scripts = [], self._left, iter(self._scripts())
         for position, run in enumerate(left):
             if run in self._wave and (change := run.pending) is not None:
                 run.attempted = change
@@ -339,7 +381,7 @@ class HostRun:
                     assert path is not None
                     run.notes += filter(None, [note])
                     pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
-                pieces.append(Piece(f"change-{run.index}", run.step.script(change), must_succeed=True))
+                pieces.append(Piece(f"change-{run.index}", next(scripts), must_succeed=True))
             if position == 0 or self._changes(run):  # the steps up to the next change share one reading
                 fetching = self._fetching(
                     [run, *takewhile(lambda later: not self._changes(later), left[position + 1 :])]
@@ -349,6 +391,13 @@ class HostRun:
             pieces.append(run.probe)
         self.deliveries.clear()
         return pieces
+
+    def _scripts(self) -> list[str]:
+        """Return the scripts of the wave's changes, in order."""
+        wave = [(run.step, run.pending, run.state) for run in self._left if run in self._wave and run.pending]
+        if self.undo is None:
+            return [step.script(change) for step, change, _ in wave]
+        return self.undo.scripts(self.host, self.record, wave, self.was_well)
 
     def _changes(self, run: _StepRun) -> bool:
         return run in self._wave and run.pending is not None
@@ -458,6 +507,9 @@ class HostRun:
             summary = unknown_until(awaited, error.message if error else summary)
         if run.change and run.change.uploads and self.session.login.relay:
             run.notes.append(NOTICE)
+        if self.mode is Mode.PLAN and run.pending:
+            earlier = [(other.step, other.pending) for other in self._runs[: run.index] if other.pending]
+            run.notes.append(limit_of_rollback(run.step, run.pending, run.state, earlier))
         status = Status.WOULD_CHANGE if summary else Status.OK
         if run.change is not None and run.change.kept:
             status = _left_as(run.change)
@@ -478,6 +530,7 @@ class HostRun:
             scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
             if failed := next((frame for frame in scripts if frame.status), None):
                 assert run.change is not None
+                self.failed_scripts.add(run.step.label)
                 output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
                 self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {output}"), run)
                 return False

@@ -49,6 +49,10 @@ class Change:
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
     is_evaluated: False for a `kept` change that only reports why the host cannot be compared. The step is skipped.
     after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
+    irreversible: why a restart that fails after this change cannot be rolled back. A plan shows it.
+    keeps_former: the change replaces a daemon by a new instance, and can keep the former one for a rollback.
+    is_revocable: set by the engine for `Step.script` if it will roll this restart back, should it fail.
+    is_rollback: set by the engine on the change that does so. The files then differ from the parameters.
     chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
         recorded, and the apply of a plan passes it to `Step.with_choice`.
     """
@@ -68,6 +72,10 @@ class Change:
     lists_tasks: bool = field(default=False, repr=False, compare=False, kw_only=True)
     further_gates: tuple[str, ...] = field(default=(), kw_only=True)
     covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
+    irreversible: str = field(default="", repr=False, compare=False, kw_only=True)
+    keeps_former: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    is_revocable: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    is_rollback: bool = field(default=False, repr=False, compare=False, kw_only=True)
     chosen: str = field(default="", kw_only=True)
     uncertain: bool = field(default=False, repr=False, compare=False, kw_only=True)
     foreseen_consequence: str = field(default="", repr=False, kw_only=True)
@@ -166,6 +174,12 @@ class Step(ABC):
     @abstractmethod
     def script(self, change: Change) -> str:
         """Return the sh text that makes `change`. Any exit status but 0 is a failure."""
+
+    def rewrites(self, change: Change) -> Sequence[str]:
+        """Return the files that `change` may write or remove. The host keeps them, for the rollback of a restart."""
+        if change.uploads:
+            return ()
+        return sorted(path for path in self.touches if path.startswith("/"))
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return the claims that must hold just before `change` is made on the host with this name.

@@ -15,6 +15,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.checks import Precondition, require
 from runbook.remote.engine.limited import LimitedWaves
+from runbook.remote.engine.restartable import as_daemon
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.engine.targets import Targets
@@ -39,6 +40,8 @@ class Waves:
     stopped: GateRefused | CheckFailed | None = None
     _approved: set[_GatedChange] = field(default_factory=set)
     _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
+    _has_restarted: bool = False
+    _broken: str = ""  # the host whose restart has failed
     _limited: LimitedWaves | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
@@ -68,7 +71,8 @@ class Waves:
         """Make the changes of hosts that were probed, wave by wave. `conditions` must hold before each wave.
 
         Hosts are changed at the same time, unless a precondition is involved: the change of one host may falsify the
-        precondition of another.
+        precondition of another. The first host that restarts a daemon goes ahead alone, so that a wrong setting stops
+        only one.
         """
         selected = [run for run in runs if self.targets.include(run.host)]
 
@@ -77,7 +81,10 @@ class Waves:
                 run.skip(reason)
             elif not doubtful or self._may_change(run, conditions, alone):
                 self._looks[run.host] = 0
+                self._has_restarted |= _restarts(run)
                 run.guarded(partial(self._limited.act, run) if self._limited else run.act)
+                if run.has_broken_daemon:
+                    self._broken = run.host
 
         while left := [run for run in runs if not run.finished]:
             gated = any(change.gates for run in left for _, change in run.changes + run.ahead)
@@ -88,6 +95,8 @@ class Waves:
             workers = self.targets.workers(len(selected))
             if not self._stop(selected):
                 _relay(left, workers)
+            if not (alone or self._has_restarted or self._stop(selected)):
+                left = [run for run in left if _restarts(run)][:1] or left
             run_concurrently(
                 partial(advance, doubtful=gated or alone, alone=alone), left, workers=1 if alone else workers
             )
@@ -120,6 +129,8 @@ class Waves:
         """Return why no further change may be started; None if it may."""
         if isinstance(self.stopped, CheckFailed):
             return f"not changed, because of an earlier host: {self.stopped.message}"
+        if self._broken:
+            return f"not changed, because the restart on {self._broken} failed"
         if self.targets.max_errors is None:  # reading all results for each host would take quadratic time
             return None
         return self.targets.stop([run.host for run in selected if run.failed], len(selected))
@@ -192,6 +203,12 @@ def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:
             gates.setdefault(item.gate, []).append(item)
     for gate, changes in gates.items():
         approval.expect(_request(gate, changes))
+
+
+def _restarts(run: HostRun) -> bool:
+    """Return whether the next wave of a host replaces the process of a daemon."""
+    changes = (change for step, change in run.changes if as_daemon(step))
+    return any(change.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
 
 
 def _relay(runs: Sequence[HostRun], workers: int | None) -> None:

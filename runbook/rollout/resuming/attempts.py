@@ -98,6 +98,9 @@ class Resumption:
         reasons = [f"{host} was rebooted, which ends ZooKeeper" for host in self.rebooted]
         reasons += [f"{name} changed" for name in self.accepted]
         reasons += [f"{name} has changed the site since the last attempt" for name in self.overtaken]
+        # An unfinished rollback comes first: the earlier sections would only write the files again.
+        if self.history.rolled_back_in >= self.history.valid_from and not self.history.awaits_rollback:
+            reasons.append("a rollback has taken changes back")
         return [f"{reason}: all sections run again" for reason in reasons]
 
     def notebooks(self, selected: Sequence[Notebook]) -> Sequence[Notebook]:

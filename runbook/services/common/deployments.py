@@ -37,8 +37,11 @@ def instance_url(site: Site, host: HostParameters) -> str:
 
 
 def before_interruption(site: Site, change: Change) -> Sequence[Precondition]:
-    """Return what must hold before `change` of a member of ZooKeeper, a master or Marathon; nothing for a start."""
-    if interrupts(change) and site.having("marathon"):
+    """Return what must hold before `change` of a member of ZooKeeper, a master or Marathon; nothing for a start.
+
+    A rollback does not wait either: its daemon is unwell, which may be the reason why a deployment cannot end.
+    """
+    if interrupts(change) and not change.is_rollback and site.having("marathon"):
         return [Precondition(CLAIM, lambda: none_runs(site), PATIENCE)]
     return []
 

@@ -21,6 +21,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
+from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
@@ -143,7 +144,26 @@ class DockerPackage(Package):
 
 
 @dataclass(frozen=True)
-class DockerService(PackagedDaemon):
+class DockerUnit(PackagedDaemon):
+    """The base of the steps that restart Docker. Its rollback asks again if it would end a container that is new."""
+
+    def read_daemon(self, state: str) -> DaemonReading:
+        daemon = super().read_daemon(state)
+        containers = Workload.of(host_of(state)).containers if daemon.instance else ()
+        return replace(daemon, settings=(*daemon.settings, SETTINGS), details={"containers": "\n".join(containers)})
+
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        if not self.read_daemon(state).instance:
+            return Change("start", actions=("restart",), after_crash=True)
+        change, workload = Change("restart", actions=("restart",)), Workload.of(host_of(state))
+        is_approved = workload.containers and set(workload.containers) <= set(former.details["containers"].split("\n"))
+        if workload.at_stake and not is_approved:
+            return change.with_gate(RESTART, f"the rollback restarts Docker, which ends {workload}")
+        return change
+
+
+@dataclass(frozen=True)
+class DockerService(DockerUnit):
     """Docker's service. A restart or stop that ends containers is behind the gate `restart-docker`.
 
     The service is restarted if its package or a file in `restart_if_newer` (by default the packaged unit) is newer than

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import replace
@@ -65,6 +66,12 @@ class _Rules(ABC):
         if self._must_run.get(host.name, any(self._must_run.values())):
             return self.is_back(host)
         return CheckOutcome(True, f"its {self.role} is not started by these steps")
+
+    def works(self, host: HostParameters) -> CheckOutcome:
+        return self.is_well(host)
+
+    def rollback_after(self) -> float:
+        return math.inf
 
     @abstractmethod
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
@@ -135,6 +142,12 @@ class _SlaveRules(_MesosRules):
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         return self._rolling.is_back(host)
+
+    def works(self, host: HostParameters) -> CheckOutcome:
+        return self._rolling.works(host)
+
+    def rollback_after(self) -> float:
+        return slaves.rollback_after(self.site)
 
 
 class _MarathonRules(_Rules):

@@ -10,6 +10,7 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
 from runbook.remote.checks import Precondition
+from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of, state_on
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.steps import ConfiguredDaemon
@@ -19,11 +20,13 @@ from runbook.steps.services import interrupts
 
 _REQUEST = state_path("requested-restart")
 """No such file exists. A service that watches it plans a restart if it is pending."""
+_OF_JUDGE = "judge_"
+"""The prefix of the judge's `DaemonReading.details` among those of the step."""
 _HARMLESS = frozenset({"enable", "disable", "disable --runtime"})
 
 
 @dataclass
-class JudgedStep(Step):
+class JudgedStep(Restartable):
     """`step` on one host. If it plans a change, `judge` plans the same; only the script of `step` runs.
 
     prelude: sh text that runs before a change that is judged.
@@ -91,9 +94,8 @@ class JudgedStep(Step):
         self._judged = judged
         if judged.chosen != change.chosen and judged.chosen:  # the step must install the version that was judged
             change = self.step.with_choice(judged.chosen).plan(state, pending) or change
-        for position, gate in enumerate(judged.gates):
-            change = change.with_gate(gate, "" if position else judged.consequence)
-        return change.covering(*judged.covered_gates)
+        change = replace(change, irreversible=change.irreversible or judged.irreversible)
+        return _with_gates_of(judged, change)
 
     def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
         # A setting that is left behind by a refusal would take effect at the daemon's next crash.
@@ -115,8 +117,42 @@ class JudgedStep(Step):
     def reviewed(self, change: Change) -> Sequence[str]:
         return self.step.reviewed(change)
 
+    @property
+    def keeps_running(self) -> bool:
+        return as_daemon(self.step) is not None
+
+    @property
+    def _daemon(self) -> Restartable:
+        assert isinstance(self.step, Restartable)
+        return self.step
+
+    def read_daemon(self, state: str) -> DaemonReading:
+        own, judge = self._daemon.read_daemon(state), as_daemon(self.judge)
+        if judge is None:
+            return own
+        judged = judge.read_daemon(state)
+        details = {f"{_OF_JUDGE}{name}": value for name, value in judged.details.items()} | own.details
+        return replace(judged, instance=own.instance, settings=(*own.settings, *judged.settings), details=details)
+
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        judge = as_daemon(self.judge)
+        if judge is None:
+            raise StepFailed(f"the guards of '{self.label}' are unknown", "plan the daemon's chapter")
+        details = {name.removeprefix(_OF_JUDGE): text for name, text in former.details.items() if _OF_JUDGE in name}
+        self._judged = replace(judge.plan_rollback(state, replace(former, details=details)), is_rollback=True)
+        return _with_gates_of(self._judged, self._daemon.plan_rollback(state, former))
+
+    def last_log_lines(self, state: str) -> Sequence[str]:
+        return self._daemon.last_log_lines(state)
+
     def script(self, change: Change) -> str:
         return (self.prelude if self._judged else "") + self.step.script(change)
+
+
+def _with_gates_of(judged: Change, change: Change) -> Change:
+    for position, gate in enumerate(judged.gates):
+        change = change.with_gate(gate, "" if position else judged.consequence)
+    return change.covering(*judged.covered_gates)
 
 
 def _is_installed(step: Step, host: HostFacts) -> bool:

@@ -303,6 +303,9 @@ class ListFlag(Step):
             actions.append(f"{sha256(current[name]) if name in current else 'absent'} {name}")
         return Change(f"edit the directory {self.path}", diff, actions=tuple(actions)) if actions else None
 
+    def rewrites(self, change: Change) -> Sequence[str]:
+        return [f"{self.path}/{action.split(' ', 1)[1]}" for action in change.actions] or [self.path]
+
     def script(self, change: Change) -> str:
         if not change.actions:
             return self._file.script(change)

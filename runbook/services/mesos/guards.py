@@ -74,6 +74,8 @@ class MasterGuard:
         if not starts(change):
             return (configured,)
         spared = Precondition(f"the cluster can do without {host}", partial(self._can_spare, host))
+        if change.is_rollback:
+            return (spared,)
         return configured, *before_interruption(self.site, change), spared
 
     def _has_settings(self, host: str, change: Change) -> CheckOutcome:
@@ -119,7 +121,7 @@ class SlaveGuard:
     observe: Observer | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
-        if not starts(change):
+        if not starts(change) or change.is_rollback:  # the former settings are those of its registration
             return ()
         has_settings = partial(_configured, self.site, self.hosts, host, self.settings, change, SLAVE)
         return (

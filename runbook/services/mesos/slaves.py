@@ -31,6 +31,7 @@ from runbook.services.mesos.flags import (
     MASTER,
     SLAVE,
     directories,
+    duration,
     flag_differences,
     flag_source,
     running_slave_flags,
@@ -77,7 +78,23 @@ def roll_out(
             [host.name for host in earlier], or_deactivated=True
         ),
         name="service mesos-slave start",
+        works=rollout.works,
+        rollback_after=partial(rollback_after, site),
     )
+
+
+def rollback_after(site: Site) -> float:
+    """Return the seconds for which a restarted slave is awaited before its rollback: 30 with the defaults of Mesos.
+
+    The leader removes a slave, and with it its tasks, after a number of pings without an answer. The rest of that time
+    is left for the rollback. A slave that is well may need 15 s, however impatient the leader is.
+    """
+    cluster = Registrations.ask(site).cluster
+    flags = {"slave_ping_timeout": "15secs", "max_slave_ping_timeouts": "5"}
+    if cluster is not None:
+        flags |= {name.replace("agent", "slave"): value for name, value in cluster.flags.items()}
+    removal = duration(flags["slave_ping_timeout"]).total_seconds() * int(flags["max_slave_ping_timeouts"])
+    return max(0.4 * removal, 15.0)
 
 
 def destroying(expected: Mapping[str, Forecast]) -> bool:
@@ -147,6 +164,13 @@ class RollingSlaves:
         hint = f"read the log of {program} there; drain the other slaves before their restarts (drain_slaves)"
         return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
 
+    def works(self, host: HostParameters) -> CheckOutcome:
+        """Check that a slave is registered, and report on its tasks. A rollback brings back none that has ended."""
+        outcome = registration(self.hosts.only(host.name), or_deactivated=True)
+        if outcome.holds and host.name in self.restarted:
+            return replace(outcome, text=self.is_back(host).text)
+        return outcome
+
     @part_of_a_change()
     def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
         """Keep on the host, for later runs, whether its restart ended tasks that should have survived."""
@@ -210,6 +234,8 @@ def start_steps(
         service: Service = steps.slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
         if not forecast.needs_reset and (forecast.slave_id or forecast.restarts):
             service = gated(service, forecast, destructive and bool(forecast.slave_id))
+        if reset:
+            service = replace(service, irreversible="the slave's registration is reset")
         if forecast.may_be_removed:
             service = replace(service, may_end_once=True)
         return (

@@ -59,6 +59,7 @@ SECTIONS = {
 QUORUM_FILE = f"/etc/{MASTER}/quorum"
 QUORUM = "change-quorum"
 """The gate for changing the quorum of masters that have already run."""
+_NEW_QUORUM = "the quorum changes"
 
 
 # both programs
@@ -186,7 +187,7 @@ class Quorum(File):
         if not before or int(before) == desired or not has_replica(host, self.work_dir):
             return change
         consequence = quorum_consequence(int(before), desired)
-        return change and replace(change, gate=QUORUM, consequence=consequence)
+        return change and replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM)
 
 
 @dataclass(frozen=True)
@@ -205,9 +206,12 @@ class MasterService(ConfiguredDaemon):
         # The guard refuses any other change of the quorum.
         if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
             step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
+        if running.isdecimal() and int(running) != self.quorum:
+            step = replace(step, irreversible=_NEW_QUORUM)
         is_moved = flags.running_value("work_dir") not in (None, self.work_dir)
         if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host_of(state), self.work_dir):
             step = replace(step, flags=replace(self.flags, judged=self.flags.judged | {"work_dir"}))
+            step = replace(step, irreversible="the master's log has moved")
         return super(MasterService, step).plan(state, pending)
 
 

@@ -10,8 +10,8 @@ import pandas as pd
 
 from runbook.causes import Area
 from runbook.chapter import section
-from runbook.errors import ApplyFailed, CheckFailed, RunbookError, ServiceError
-from runbook.findings import Finding, Findings
+from runbook.errors import RunbookError, ServiceError
+from runbook.findings import Findings
 from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
@@ -19,11 +19,9 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
-from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.drills import RememberedDrill
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.common.systems import with_systemd
-from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.steps import one_at_a_time
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, steps, trust
@@ -41,7 +39,7 @@ from runbook.services.registry.tables import (
     tags_table,
 )
 from runbook.services.registry.tags import DeleteImage
-from runbook.services.registry.trust import DROPIN, Trust
+from runbook.services.registry.trust import Trust
 from runbook.site import HostParameters
 from runbook.steps import api
 from runbook.steps.images import apply_images
@@ -143,9 +141,14 @@ class RegistryChapter(ChapterWithApps):
 
         A container that differs from the parameters is replaced after approval at the gate `recreate-container`; the
         images and foreign settings are kept. Another `registry.data_dir` is refused until it has a copy of the images.
-        Raises ApplyFailed and GateRefused.
+        If the new container does not answer, the former one returns. Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        return self.members.apply(self._container_steps(), name="docker run registry")
+        return self.members.rolling(
+            self._container_steps(),
+            until=lambda _: checks.answers(self.site, self.certificate),
+            name="docker run registry",
+            patience=30.0,
+        )
 
     # 7.4
 
@@ -326,19 +329,3 @@ class RegistryChapter(ChapterWithApps):
             count = plural(len(content.repositories), "repository", "repositories")
             self._surveyed = content, f"the first {count}" if len(names) > LISTED else count
         return self._surveyed
-
-    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings:
-        """Return the causes, and for each Docker that the section has left stopped, the backup to restore."""
-        causes = self.find_causes()
-        if not isinstance(error.result, ApplyResult):
-            return causes
-        backup = state_path("backup", self.hosts().record)
-        hint = (
-            f"correct what it reports, or restore {backup}{SETTINGS} and {backup}{DROPIN} on that host, if they "
-            "exist; then run `systemctl daemon-reload` and `systemctl start docker`"
-        )
-        evidence = "its unit failed after this section had changed its settings"
-        stopped = error.result.failed_hosts("service docker")
-        return Findings(
-            "Docker", (*causes, *(Finding(host, "Docker does not start", evidence, hint) for host in stopped))
-        )

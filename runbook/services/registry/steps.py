@@ -30,6 +30,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, PathStatus
 from runbook.hashing import sha256
 from runbook.remote.diff import before_after
+from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import quote
@@ -207,7 +208,7 @@ class Htpasswd(EditedFile):
 
 
 @dataclass(frozen=True)
-class RestartIfFilesNewer(Step):
+class RestartIfFilesNewer(Restartable):
     """Step that restarts a container if its files were changed after it started.
 
     The registry reads its certificate and key only when it starts. `data` is the directory of its data, for the gate.
@@ -252,6 +253,15 @@ class RestartIfFilesNewer(Step):
             gate=RECREATE,
             consequence=f"{self.container} is restarted: running pushes and pulls fail and can be repeated{kept}",
         )
+
+    def read_daemon(self, state: str) -> DaemonReading:
+        container = named_container(host_of(state), self.container)
+        status = container.inspected["State"] if container else {}
+        is_up = status.get("Running") and not status.get("Restarting")
+        return DaemonReading(status["StartedAt"] if is_up else "", self.paths)
+
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        return Change("restart")
 
     def script(self, change: Change) -> str:
         if change.uncertain:
@@ -354,7 +364,7 @@ def _stopping(workload: Workload | str) -> str:
 
 
 @dataclass(frozen=True)
-class DockerWithTrust(PackagedDaemon):
+class DockerWithTrust(docker_steps.DockerUnit):
     """Docker's service, reloaded or restarted if the running daemon does not trust the registry as required.
 
     The daemon must list the registry as insecure; with `secure`, it must not. If the daemon does not report its

@@ -127,7 +127,8 @@ class UpgradeOrder:
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return what must hold before `change` of the daemon on `host`. A start activates the installed package."""
         fits = Precondition(f"the version on {host} fits the cluster", partial(self._may_start, host))
-        return [*([fits] if starts(change) else []), *(self.then(host, change) if self.then else [])]
+        may_upgrade = starts(change) and not change.is_rollback
+        return [*([fits] if may_upgrade else []), *(self.then(host, change) if self.then else [])]
 
     @property
     def _component(self) -> Component:

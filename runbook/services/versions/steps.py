@@ -53,6 +53,7 @@ def keep_setup(package: str) -> str:
 
 def gated(change: Change, hop: Hop, effect: str) -> Change:
     """Return the change of a package behind the gate `upgrade`. `effect`: what it does to the daemons."""
+    change = replace(change, irreversible="the former package is not kept")
     return change.with_gate(UPGRADE, "; ".join([f"{hop}: {effect}", *hop.notes]))
 
 

@@ -31,7 +31,7 @@ from runbook.services.zookeeper.config import foreign_properties, foreign_settin
 from runbook.services.zookeeper.connection import connection_steps
 from runbook.services.zookeeper.files import MemberFiles
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
-from runbook.services.zookeeper.member import entries, newest_first
+from runbook.services.zookeeper.member import newest_log
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
 from runbook.services.zookeeper.settings import DeclaredKeys
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
@@ -177,6 +177,7 @@ class ZooKeeper(Chapter):
                 until=self._is_back,
                 order=lambda hosts: ensemble_of(self.site, running).order(hosts),
                 name="zkServer.sh",
+                works=self._serves,
             )
         except FreshFactsNeeded:  # it comes before any change
             self._restarted = earlier
@@ -194,6 +195,9 @@ class ZooKeeper(Chapter):
         outcomes = (data_first.waits_for_none(ensemble, host, selected) for host in stopped)
         if refusals := [outcome for outcome in outcomes if not outcome.holds]:
             display(self.check(data_first.CLAIM, lambda: refusals[0], required=True))
+
+    def _serves(self, host: HostParameters) -> CheckOutcome:
+        return ensemble_of(self.site, self._running_members()).is_back(host.name)
 
     def _is_back(self, host: HostParameters) -> CheckOutcome:
         running = self._running_members()
@@ -288,8 +292,8 @@ def _unread(host: str, problem: str) -> Finding:
 
 def _newest_log(host: HostFacts, directory: str, lines: int) -> tuple[str, str, str]:
     """Return the path and the size of a member's newest log, and its last lines."""
-    logs = newest_first([*entries(host, directory, "*zookeeper*.log"), *entries(host, directory, "*zookeeper*.out")])
-    if not logs:
+    log = newest_log(host, directory)
+    if log is None:
         return "", "", f"no log in {directory} yet"
-    end = host.need(LogEnd(logs[0].path, lines * _LONGEST_LINE)).lines
-    return logs[0].path, str(logs[0].size), mask("\n".join(end[-lines:]).rstrip())
+    end = host.need(LogEnd(log.path, lines * _LONGEST_LINE)).lines
+    return log.path, str(log.size), mask("\n".join(end[-lines:]).rstrip())

@@ -10,19 +10,22 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus
+from runbook.facts.logs import LogEnd
 from runbook.facts.processes import ProcessDetails
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import Change, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
 from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.common.daemon.steps import activating
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.config import DIRECTORIES
 from runbook.services.zookeeper.files import MemberFiles, note_files
-from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, is_directory
+from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, is_directory, newest_log
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
 from runbook.services.zookeeper.restart import MemberRestart
 from runbook.services.zookeeper.running import RunningSettings
@@ -97,6 +100,10 @@ inheriting() {
 config=$conf/zoo.cfg
 [ -d "$home/conf" ] && [ "$(readlink -f "$home/conf/zoo.cfg")" != "$(readlink -f "$config")" ] || config=
 """
+
+# They end with the process, and may contain secrets. So the host keeps them for a rollback, and the journal does not.
+_FORMER_VARIABLES = '"$RUNBOOK_BACKUP/.rollback/zookeeper-variables"'
+_KEEP_VARIABLES = f'(umask 077; printf %s "$inherited" > {_FORMER_VARIABLES}) || exit 1\n'
 
 _START_UNIT = """\
 systemctl daemon-reload; systemctl reset-failed "$unit" 2>/dev/null
@@ -209,12 +216,26 @@ class ManagedMember(MemberService):
             return message, "correct zookeeper.user, or User= in that unit"
         return None
 
+    def read_daemon(self, state: str) -> DaemonReading:
+        daemon = super().read_daemon(state)
+        unit = HostMember(self.site, host_of(state)).unit or ""
+        return replace(daemon, shared=(ZK_FILE,), details=daemon.details | {"unit": unit})
+
+    def last_log_lines(self, state: str) -> Sequence[str]:
+        host = host_of(state)
+        log = newest_log(host, self.site.zookeeper.log_dir)
+        return host.need(LogEnd(log.path)).lines if log else ()
+
     def _choose_user(self) -> str:
         return "user=$(member_user)\n"
 
     def _prepare(self, change: Change) -> str:
-        zookeeper, text = self.site.zookeeper, super()._prepare(change) + _CHOOSE_UNIT
-        text += f"inherited={quote((change.content or b'').decode())}{_INHERIT}"
+        zookeeper, text = self.site.zookeeper, _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
+        if change.is_rollback:
+            return f"{text}inherited=$(cat {_FORMER_VARIABLES}) || exit 1\n"
+        text += f"inherited={quote((change.content or b'').decode())}\n"
+        if change.is_revocable:
+            text += _KEEP_VARIABLES if "stop" in change.actions else f"inherited=$(cat {_FORMER_VARIABLES})\n"
         if zookeeper.start_at_boot:
             text += f"! has_own_unit || unit={UNIT}\n"
         for directory in (zookeeper.pid_dir, zookeeper.log_dir) if starts(change) else ():

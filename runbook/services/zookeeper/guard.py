@@ -31,7 +31,7 @@ class MemberGuard:
         spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host, starts=starts))
         # The wait for deployments comes first, so that it does not outdate what the others have read.
         idle = [replace(claim, probe=self._no_deployment) for claim in before_interruption(self.site, change)]
-        if not starts:
+        if not starts or change.is_rollback:  # a rollback keeps the id and the members
             return *idle, spared
         member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
         return *idle, member, spared

@@ -91,6 +91,12 @@ def entries(host: HostFacts, directory: str, pattern: str = "*") -> list[HostFil
     return [file for file in files if fnmatchcase(file.name, pattern) and not file.name.startswith(".")]
 
 
+def newest_log(host: HostFacts, directory: str) -> HostFile | None:
+    """Return the log in a directory that the member wrote last. Raises FactUnknown."""
+    logs = newest_first([*entries(host, directory, "*zookeeper*.log"), *entries(host, directory, "*zookeeper*.out")])
+    return logs[0] if logs else None
+
+
 def newest_first(files: Iterable[HostFile]) -> list[HostFile]:
     """Return files in the order of `ls -t`."""
     return sorted(files, key=lambda file: (-file.modified, file.name))

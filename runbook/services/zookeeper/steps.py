@@ -73,7 +73,10 @@ class MyId(File):
             step = replace(step, content=desired)
         if file.owner != "root" and file.owner == host.need(self._directory).owner:
             step = replace(step, owner=str(file.uid), group=str(file.gid))
-        return super(MyId, step).plan(state, pending)
+        change = super(MyId, step).plan(state, pending)
+        if change is not None and (file.content or b"").strip() != desired:
+            return replace(change, irreversible="the member's id changes")
+        return change
 
 
 def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
@@ -140,13 +143,20 @@ class Settings(EditedFile):
             step = step._without_members(config, files.dynamic)
         elif config.groups:
             self._check_groups(config)
-        edit = super(Settings, step).plan(state, pending)
+        edit = step._edit(state, pending, config)
         if self.declared is None:
             return edit
         edit = self.declared.judged(edit, config, host)
         if self.defers and HostMember(self.declared.site, host).process is not None:
             own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
-            return super(Settings, replace(step, values=own, declared=None)).plan(state, pending)
+            return replace(step, values=own, declared=None)._edit(state, pending, config)
+        return edit
+
+    def _edit(self, state: str, pending: frozenset[str], config: ZooCfg) -> Change | None:
+        """Plan the edit of the file. Going back to another list of members could split the ensemble."""
+        edit = super().plan(state, pending)
+        if edit is not None and edit.content is not None and ZooCfg.parse(edit.content).servers != config.servers:
+            return replace(edit, irreversible="the list of members changes")
         return edit
 
     def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:

@@ -102,5 +102,8 @@ class FlagDirectory(Step):
                     else:
                         yield message, remove if flag in source.own else f"{remove}, or remove the file"
 
+    def rewrites(self, change: Change) -> Sequence[str]:
+        return ()  # a rollback must not bring back what keeps the daemon from starting
+
     def script(self, change: Change) -> str:
         return f"set -e\n{put_away(*(f'{self.directory}/{name}' for name in change.actions))}"

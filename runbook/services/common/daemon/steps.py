@@ -12,6 +12,7 @@ from runbook.facts.files import HostFile, PathStatus
 from runbook.facts.packages import InstalledPackage, OwningPackage
 from runbook.facts.system import Clock
 from runbook.remote.diff import Differences, unified_diff
+from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
@@ -42,6 +43,9 @@ class _StartBlock(Step):
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path),)
+
+    def rewrites(self, change: Change) -> Sequence[str]:
+        return ()  # a rollback must not block the start again
 
     def exists_on(self, host: HostFacts) -> bool:
         """Return whether the host has the drop-in. Raises FactUnknown."""
@@ -131,7 +135,10 @@ class PackagedDaemon(Service):
         change = super().plan(state, pending)
         if change is None or "restart" not in change.actions:
             return change
-        waiting = [file.path for file in self.waiting_drop_ins(host_of(state))]
+        host = host_of(state)
+        if package_mark(self.package) in PackagedDaemon._stale(self, host, pending):
+            change = replace(change, irreversible=f"the package {self.package} is replaced")
+        waiting = [file.path for file in self.waiting_drop_ins(host)]
         consequence = f"the restart activates {', '.join(waiting)}, which the runbook did not write"
         return activating(change, [f"drop-in: {path}" for path in waiting], consequence)
 
@@ -275,6 +282,19 @@ class ConfiguredDaemon(PackagedDaemon):
         # Of the unlisted settings, a foreign one and a dropped one have gates of their own.
         flag = now.upcoming.get(name)
         return flag in now.waiting(frozenset()) and flag not in now.waiting(self._named)
+
+    def read_daemon(self, state: str) -> DaemonReading:
+        daemon, host = super().read_daemon(state), host_of(state)
+        flags = self._read(host)
+        settings = {*daemon.settings, *self.flags.defaults, *flags.launch.files}
+        identity = {ZK_FILE, *(flag.path for flag in flags.assigned if flags.holds_state(flag.name))}
+        return replace(
+            daemon,
+            settings=tuple(sorted(settings)),
+            identity=tuple(sorted(identity)),
+            shared=(ZK_FILE,),
+            started=self.started_on(host) or 0.0,
+        )
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         differences = super().compare(state, pending)

@@ -29,7 +29,6 @@ JUST_STARTED = 10.0
 RESTART_DELAY = 90.0
 """Seconds before such an attempt in which the previous one is sought. The packages wait for up to 60."""
 
-_ENTRY = re.compile(r"\[ *(\d+\.\d+)\] \S+ [^ ]+: (.*)")
 _NOISE = re.compile(rf"^\s|^$|http\.cpp|{DELIVERY_CHECK}")
 _ERROR = re.compile(r"^[EF]\d{4} |(?i:error|exception|fatal|failed|cannot|unable|denied|not found|no such|invalid)")
 
@@ -87,8 +86,7 @@ def _of_journal(daemon: HostDaemon) -> list[str]:
     since = int(daemon.unit_property("ExecMainStartTimestampMonotonic") or 0) / 1e6
     if daemon.process is not None and daemon.age < JUST_STARTED:
         since -= RESTART_DELAY
-    entries = filter(None, map(_ENTRY.fullmatch, journal.lines))
-    return [entry[2] for entry in entries if float(entry[1]) >= since]
+    return journal.messages_since(since)
 
 
 def _of_syslog(daemon: HostDaemon) -> list[str]:

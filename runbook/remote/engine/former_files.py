@@ -1,0 +1,169 @@
+"""A file as it was before one change: the script that keeps it on the host, and the step that puts it back.
+
+The record's backup has a file as it was before the whole run. A rollback needs it as the daemon last read it, which
+differs if the run restarts a daemon twice. So each change gets a directory in that backup, with these files:
+
+- `copy`: the former file, with its mode, owner and time.
+- `before`, `after`: the *signature* of the path: `absent`, `other`, or the hash, mode and owner of a regular file.
+  These two carry the modification time that the file's directory had then.
+
+The signatures stay on the host, because the hash of a short file can reveal a password in it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileDigest, FileText, PathStatus, text_of
+from runbook.facts.host import HostFacts
+from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.state_directory import FSYNC, state_path
+
+LARGEST_COPY = 16 * 1024 * 1024
+"""Bytes up to which a file counts as a setting. A user's step may also touch data, which must not fill the disk."""
+NO_FILE = "absent"
+_OTHER = "other"
+
+_SIGNATURE = f"""\
+signature() {{
+  if ! [ -e "$1" ] && ! [ -L "$1" ]; then echo {NO_FILE}
+  elif [ -L "$1" ] || ! [ -f "$1" ] || [ "$(stat -c %s "$1")" -gt {LARGEST_COPY} ]; then echo {_OTHER}
+  else _sum=$(sha256sum < "$1") && stat -c "${{_sum%% *}} %a %u:%g" "$1"
+  fi
+}}
+"""
+
+_KEEP = f"""\
+note_file() {{
+  _now=$(signature "$1") && echo "$_now" > "$2" || return 1
+  touch -r "${{1%/*}}/" "$2" 2>/dev/null || :
+}}
+keep_file() {{
+  mkdir -p -m 700 "${{RUNBOOK_BACKUP%/*}}" "$RUNBOOK_BACKUP" "$2" && note_file "$1" "$2/before" || return 1
+  case $_now in ({NO_FILE}|{_OTHER}) return 0;; esac
+  cp -p "$1" "$2/copy" && {FSYNC} of="$2/copy"
+}}
+"""
+
+# The file is staged as in steps/files.py. It gets its former time, and so does its directory unless something else has
+# changed that since: a daemon that was never restarted must not seem older than its files.
+_PUT_BACK = """\
+set -e
+p={path}; k={kept}; d=${{p%/*}}/
+is_ours() {{
+  [ "$(signature "$p")" = "$(cat "$k/after")" ] || {{ echo "$p was edited just now, so it stays" >&2; exit 1; }}
+}}
+dated=$(stat -c %y "$d")
+if [ "$(cat "$k/before")" = {no_file} ]; then
+  is_ours
+  rm -f "$p"
+else
+  base=$k; mount=$(stat -c %m "$d")
+  [ "$(stat -c %m "$base")" = "$mount" ] || base=${{mount%/}}
+  stage=$(mktemp -d "$base/.runbook.XXXXXX")
+  trap 'rm -rf "$stage"' EXIT
+  trap 'exit 1' HUP INT TERM
+  cp -p "$k/copy" "$stage/old"
+  [ "$(signature "$stage/old")" = "$(cat "$k/before")" ] || {{ echo "$k/copy is damaged" >&2; exit 1; }}
+  if selinuxenabled 2>/dev/null; then
+    {{ chcon --reference="$p" "$stage/old" || chcon "$(matchpathcon -n "$p")" "$stage/old"; }} 2>/dev/null || :
+  fi
+  {fsync} of="$stage/old"
+  is_ours
+  mv -fT "$stage/old" "$p"
+fi
+[ "$dated" != "$(stat -c %y "$k/after")" ] || touch -r "$k/before" "$d"
+"""
+
+
+@dataclass(frozen=True)
+class KeptFile:
+    """A file that one change may alter, and the `directory` on the host that keeps its former state."""
+
+    path: str
+    directory: str
+
+    @classmethod
+    def of(cls, path: str, record: str, key: str) -> KeptFile:
+        """Return the file with a directory in the backup of a record. `key` is unique on its host."""
+        return cls(path, state_path("backup", record, ".rollback", key))
+
+
+def keeping(files: Sequence[KeptFile], script: str) -> str:
+    """Return the script of a change so that it keeps these files first, and signs them afterwards, however it ends."""
+    if not files:
+        return script
+    keep = "".join(f"keep_file {quote(file.path)} {quote(file.directory)} || exit 1\n" for file in files)
+    note = "".join(f"note_file {quote(file.path)} {quote(file.directory)}/after\n" for file in files)
+    return f"{_SIGNATURE}{_KEEP}{keep}( :\n{script}\n)\n_status=$?\n{note}exit $_status\n"
+
+
+def signature(host: HostFacts, path: str) -> str:
+    """Return the current signature of a path. Raises FactUnknown."""
+    file = host.value(PathStatus(path))
+    if file is None:
+        return NO_FILE
+    if file.is_link or file.kind != "file" or file.size > LARGEST_COPY:
+        return _OTHER
+    return f"{host.need(FileDigest(path))} {file.mode:o} {file.uid}:{file.gid}"
+
+
+@dataclass(frozen=True)
+class FormerFile(Step):
+    """A file as it was before a change. One that someone has edited since is reported as kept.
+
+    `in_force_at`: a former file that is newer than this moment stays away, because its daemon has never run with it.
+    The step shows no diff: it cannot know which parts of the file are secret.
+    """
+
+    kept: KeptFile
+    in_force_at: float = math.inf
+
+    @property
+    def label(self) -> str:
+        return f"rollback of {self.kept.path}"
+
+    @property
+    def touches(self) -> frozenset[str]:
+        return frozenset({self.kept.path})
+
+    @property
+    def reads(self) -> frozenset[str]:
+        return self.touches
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        notes = FileText(self._part("before")), FileText(self._part("after"))
+        return (*notes, PathStatus(self._part("copy")), PathStatus(self.kept.path), FileDigest(self.kept.path))
+
+    def _part(self, name: str) -> str:
+        return f"{self.kept.directory}/{name}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        host = host_of(state)
+        before = (text_of(host, self._part("before")) or "").strip()
+        after = (text_of(host, self._part("after")) or "").strip()
+        if not before or before == after:  # the change did not begin, or left this file alone
+            return None
+        current, copy = signature(host, self.kept.path), host.value(PathStatus(self._part("copy")))
+        if current == before:
+            return None
+        if _OTHER in (before, after):
+            return Change("it is no plain file of settings, so it stays", kept=True, is_evaluated=False)
+        if current != after:
+            cause = "it was edited since this run wrote it" if after else "it is unknown who wrote it"
+            former = f"the former file is {copy.path}" if copy else "it did not exist before"
+            return Change(f"{cause}; {former}", kept=True)
+        if before == NO_FILE:
+            return Change("remove the file, which this run created")
+        if copy is not None and copy.modified > self.in_force_at:
+            return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
+        return Change("put the former file back")
+
+    def script(self, change: Change) -> str:
+        path, kept = quote(self.kept.path), quote(self.kept.directory)
+        return _SIGNATURE + _PUT_BACK.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC)

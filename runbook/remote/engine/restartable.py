@@ -1,0 +1,74 @@
+"""What a step for a daemon tells the engine, so that a restart which fails can be rolled back."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from runbook.remote.engine.step import Change, Step
+
+
+@dataclass(frozen=True)
+class DaemonReading:
+    """A daemon on one host at one moment. The journal stores it, so it contains no secret.
+
+    instance: identifies the running process or container; empty if there is none.
+    settings: the files that it reads when it starts, and directories of such files.
+    identity: those of the files by which it finds its data or its cluster.
+    shared: files that belong to its settings, but that any host of the site may have, such as its address.
+    started: when it started, in seconds since 1970 by the host's clock. Only `identity` needs that.
+    details: what else the step needs to start it in the same way again, such as its user.
+    """
+
+    instance: str
+    settings: tuple[str, ...]
+    identity: tuple[str, ...] = ()
+    shared: tuple[str, ...] = ()
+    started: float = 0.0
+    details: dict[str, str] = field(default_factory=dict)
+
+    def reads(self, paths: Iterable[str]) -> bool:
+        """Return whether one of these paths is among the settings."""
+        prefixes = tuple(f"{setting}/" for setting in self.settings)
+        return any(f"{path}/".startswith(prefixes) for path in paths)
+
+
+class Restartable(Step):
+    """A step that may start or restart a daemon. `state` is as for `plan`, and the methods raise FactUnknown."""
+
+    @property
+    def keeps_running(self) -> bool:
+        """Whether the desired state is a running daemon. Otherwise the engine calls none of the methods below."""
+        return True
+
+    @abstractmethod
+    def read_daemon(self, state: str) -> DaemonReading:
+        """Return the daemon as it is now."""
+
+    @abstractmethod
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        """Return the change that starts the daemon as the `former` one ran. Its files are back by then.
+
+        The change goes to `preconditions` and `script` like any other, with `Change.is_rollback` set.
+        """
+
+    def has_returned(self, state: str, former: DaemonReading, failed: str) -> bool:
+        """Return whether a rollback has nothing left to start. `failed` is the instance that must not stay."""
+        instance = self.read_daemon(state).instance
+        return instance == former.instance or instance not in ("", failed)
+
+    def last_log_lines(self, state: str) -> Sequence[str]:
+        """Return what a daemon that did not come back has logged. Its next start may overwrite that."""
+        return ()
+
+    def discard_script(self, former: DaemonReading) -> str:
+        """Return the sh text that removes what a change with `Change.keeps_former` has kept."""
+        return ""
+
+
+def as_daemon(step: Step) -> Restartable | None:
+    """Return the step if it keeps a daemon running."""
+    if isinstance(step, Restartable) and step.keeps_running:
+        return step
+    return None

@@ -1,0 +1,186 @@
+"""Decide how each restart of one call has ended: its daemon is back, or it is rolled back (`rollback.py`)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from runbook.errors import CheckFailed, HostUnreachable, RecordError, RunbookError, StepFailed
+from runbook.events import emit
+from runbook.facts.fact import FactUnknown
+from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
+from runbook.remote.engine.restartable import Restartable
+from runbook.remote.engine.rollback import DaemonHealth, Rollback, RollbackReport
+from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.undo_log import OpenRestart, UndoLog
+from runbook.remote.gates.approval import Approval
+from runbook.remote.modes import Status
+from runbook.secrets import mask
+
+_SHOWN_LINES = 5
+_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |\bINFO\b|level=info")
+"""Stack frames, usage, and lines of the level INFO."""
+
+
+@dataclass
+class CallRestarts:
+    """The restarts of one call in mode `apply`, with those that an interrupted call has left open.
+
+    outside: runs without steps, for the selected hosts that the call does not concern.
+    rolls_back: False keeps a failed host as it is.
+    rollback_after: the seconds after which a daemon that is not back is rolled back, if `health.patience` is too long.
+    """
+
+    runs: Sequence[HostRun]
+    outside: Sequence[HostRun]
+    undo: UndoLog
+    approval: Approval
+    health: DaemonHealth = field(default_factory=DaemonHealth)
+    rolls_back: bool = True
+    rollback_after: Callable[[], float] | None = None
+    _unwell: set[str] = field(default_factory=set)
+
+    def open_on(self, run: HostRun) -> list[OpenRestart]:
+        """Return the open restarts of a host that belong to this call."""
+        restarts = (self.undo[run.host].restart_by(label) for label in run.daemons)
+        return [restart for restart in restarts if restart is not None]
+
+    def yield_to_unfinished(self) -> bool:
+        """If an earlier rollback has not ended, skip all changes of this call, and return True."""
+        due = [run.host for run in self.runs if any(restart.failed is not None for restart in self.open_on(run))]
+        for run in self.runs if due else ():
+            run.skip(f"not changed, because {', '.join(due)} is rolled back")
+        return bool(due)
+
+    def before_turn(self, run: HostRun) -> None:
+        """Note whether the daemon of a host works before it is changed."""
+        run.was_well = bool(run.daemons) and self.health.holds_on(run.host)
+
+    def await_host(self, run: HostRun, is_well: Callable[[], CheckOutcome]) -> None:
+        """Wait until a changed host is well, and confirm its restarts. Raises CheckFailed."""
+        revocable = [restart for restart in self.open_on(run) if restart.is_revocable]
+        patience = self.health.patience
+        if self.rolls_back and self.rollback_after is not None and any(restart.was_well for restart in revocable):
+            patience = min(patience, self.rollback_after())
+        probe = partial(_unless_exited, run, revocable, is_well)
+        try:
+            require([Precondition(f"{run.host} is back", probe, patience)])
+        except CheckFailed:
+            self._unwell.add(run.host)
+            raise
+        self.confirm(run)
+
+    def confirm(self, run: HostRun) -> None:
+        """Close the restarts of a host whose steps have succeeded. No later rollback takes their files back."""
+        succeeded = {result.step for result in run.results if result.status in (Status.OK, Status.CHANGED)}
+        for restart in self.open_on(run):
+            if restart.label in succeeded and restart.failed is None and not run.failed:
+                undo = self.undo[run.host]
+                self.undo[run.host] = undo.without(undo.read_by(restart.former), [restart.label])
+                if restart.keeps_former and restart.is_revocable:
+                    _discard_former(run, restart)
+
+    def conclude(self) -> RollbackReport:
+        """Roll back each restart that has failed. The report has lines only if the call must fail."""
+        report = RollbackReport()
+        for run in self.runs:
+            try:
+                failed = self._failed_on(run, report)
+            except RecordError:
+                raise
+            except RunbookError as error:
+                if any(restart.is_revocable for restart in self.open_on(run)):
+                    report.lines.append(f"{run.host}: it is unknown whether its daemon came back: {error.message}")
+                    report.hint = "when the host answers, `--resume RECORD` completes the restart or rolls it back"
+                continue
+            if failed:
+                self._take_back(run, failed, report)
+        return report
+
+    def _failed_on(self, run: HostRun, report: RollbackReport) -> list[OpenRestart]:
+        """Return the restarts of a host that have failed, and those whose daemons share a new file with them."""
+        restarts = self.open_on(run)
+        if due := [restart for restart in restarts if restart.failed is not None]:
+            return due
+        ended, failed = [], []
+        for restart in restarts:
+            daemon = run.daemons[restart.label]
+            state = run.state_of(daemon)
+            instance = daemon.read_daemon(state).instance
+            if self._has_failed(run, restart, instance):
+                failed.append(restart)
+                if restart.is_revocable and (lines := _last_words(daemon, state)):
+                    report.lines += [f"{run.host}: {restart.label} logged:", *lines]
+            elif instance == restart.former.instance:  # it was not restarted after all
+                self.undo[run.host] = self.undo[run.host].without(labels=[restart.label])
+                continue
+            ended.append((restart, instance))
+        writes = self.undo[run.host].read_by(*(restart.former for restart in failed if restart.is_revocable))
+        paths = [path for write in writes for path in write.paths]
+        return [
+            replace(restart, failed=instance)
+            for restart, instance in ended
+            if restart in failed or (restart.is_revocable and restart.former.reads(paths))
+        ]
+
+    def _has_failed(self, run: HostRun, restart: OpenRestart, instance: str) -> bool:
+        """Judge a restart by the `instance` that runs now. A daemon that was unwell before may have been repaired."""
+        is_unwell = run.host in self._unwell
+        if restart.label in run.failed_scripts:
+            return True
+        if not instance:
+            return is_unwell or bool(restart.former.instance)
+        if instance == restart.former.instance or not is_unwell:
+            return False
+        return restart.keeps_former or (restart.was_well and not self.health.holds_on(run.host))
+
+    def _take_back(self, run: HostRun, failed: Sequence[OpenRestart], report: RollbackReport) -> None:
+        others = [other for other in (*self.runs, *self.outside) if other is not run]
+
+        def rollback(restarts: Sequence[OpenRestart]) -> Rollback:
+            return Rollback(run, restarts, others, self.undo, self.approval, self.health, report)
+
+        for restart in failed:
+            if restart.is_revocable:
+                self.undo[run.host] = self.undo[run.host].with_restart(restart)
+                continue
+            if restart.former.instance:
+                report.lines.append(f"{run.host}: {restart.label} is not rolled back: {restart.irreversible}")
+            elif not restart.irreversible:  # it did not run before, but the daemons of other hosts may
+                rollback([restart]).spare_others()
+            self.undo[run.host] = self.undo[run.host].without(labels=[restart.label])
+        if revocable := [restart for restart in failed if restart.is_revocable]:
+            if self.rolls_back:
+                rollback(revocable).make()
+            else:
+                rollback(revocable).postpone()
+
+
+def _unless_exited(run: HostRun, restarts: Sequence[OpenRestart], is_well: Callable[[], CheckOutcome]) -> CheckOutcome:
+    """Evaluate `is_well`, and end the wait for it if a daemon has exited."""
+    outcome = wait_for(f"{run.host} is back", is_well, 0.0)
+    if outcome.holds or outcome.final:
+        return outcome
+    for restart in restarts:
+        if not run.read_daemon(restart.label).instance:
+            return CheckOutcome(False, f"{restart.label} on {run.host} exited after it was started", final=True)
+    return outcome
+
+
+def _last_words(daemon: Restartable, state: str) -> list[str]:
+    """Return the lines of a log that may show why a daemon failed. After the rollback, no diagnosis finds that."""
+    try:
+        lines = [line for line in daemon.last_log_lines(state) if not _ROUTINE.search(line)]
+    except FactUnknown as error:
+        lines = [f"(unknown: {error.message})"]
+    return [f"  {mask(line)[:300]}" for line in lines[-_SHOWN_LINES:]]
+
+
+def _discard_former(run: HostRun, restart: OpenRestart) -> None:
+    """Complete a change that kept the former instance. What is left over does no harm, so it fails nothing."""
+    try:
+        run.run_script(run.daemons[restart.label].discard_script(restart.former))
+    except (StepFailed, HostUnreachable) as error:
+        emit(event="note", text=f"{run.host}: could not remove the former {restart.label}: {error.message}")

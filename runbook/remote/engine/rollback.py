@@ -1,0 +1,267 @@
+"""Take back the restart of a daemon that does not come back.
+
+The order is chosen for the worst moment to be interrupted. The files come first, so that systemd or a boot starts a
+daemon that works. Then the daemon is started, because a slave has little time. The other hosts follow, and the proof,
+which may take minutes, comes last. Each part finds nothing to do if an earlier attempt has done it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from runbook.concurrency import run_concurrently
+from runbook.errors import CheckFailed, RecordError, RunbookError, StepFailed
+from runbook.events import emit
+from runbook.facts.fact import AnyFact
+from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
+from runbook.remote.engine.former_files import FormerFile
+from runbook.remote.engine.restartable import DaemonReading, Restartable
+from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.targets import Targets
+from runbook.remote.engine.undo_log import OpenRestart, UndoLog
+from runbook.remote.engine.waves import Waves
+from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.limit import part_of_a_change
+from runbook.remote.modes import Status
+from runbook.remote.results import BAD, StepResult
+from runbook.remote.ssh.connection import OPENING
+from runbook.wording import first
+
+HostCheck = Callable[[str], CheckOutcome]
+"""Evaluates a claim about the host with a name."""
+
+_CORRECT = "correct the setting, then plan and apply again"
+_RESUME = "complete the rollback: run this again with `--resume RECORD`, or rerun the cell"
+_BY_HAND = "repair the daemon on that host; `runbook status` shows what it lacks"
+
+
+@dataclass(frozen=True)
+class DaemonHealth:
+    """How a call judges the daemon of a host. Without `works`, it is enough that the process stays up.
+
+    can_spare: must hold before a rollback ends a process. patience: the seconds within which each must hold.
+    """
+
+    works: HostCheck | None = None
+    can_spare: HostCheck | None = None
+    patience: float = 0.0
+
+    def holds_on(self, host: str) -> bool:
+        """Return whether the daemon is known to work at this moment."""
+        return self.works is not None and wait_for(f"{host} works", partial(self.works, host), 0.0).holds
+
+
+@dataclass
+class RollbackReport:
+    """The `lines` about the state of each host, the `results` of the rollback's steps, and what to do next."""
+
+    lines: list[str] = field(default_factory=list)
+    results: list[StepResult] = field(default_factory=list)
+    hint: str = ""
+
+
+@dataclass(frozen=True)
+class FormerDaemon(Step):
+    """A daemon that runs as the `former` one did, in any instance but the one that has `failed`."""
+
+    daemon: Restartable
+    former: DaemonReading
+    failed: str
+
+    @property
+    def label(self) -> str:
+        return f"rollback of {self.daemon.label}"
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return self.daemon.needed_facts
+
+    def probe(self) -> str:
+        return self.daemon.probe()
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        if self.daemon.has_returned(state, self.former, self.failed):
+            return None
+        return replace(self.daemon.plan_rollback(state, self.former), is_rollback=True)
+
+    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
+        return self.daemon.preconditions(host, change)
+
+    def script(self, change: Change) -> str:
+        return self.daemon.script(change)
+
+
+class _DeadEnd(StepFailed):
+    """A rollback has failed in a way that another attempt would only repeat."""
+
+
+@dataclass
+class Rollback:
+    """The way back from the failed `restarts` on the host of `run`. `others` has a run for each other host."""
+
+    run: HostRun
+    restarts: Sequence[OpenRestart]
+    others: Sequence[HostRun]
+    undo: UndoLog
+    approval: Approval
+    health: DaemonHealth
+    report: RollbackReport
+
+    def make(self) -> None:
+        """Roll the host back, and report how that ended. Raises RecordError."""
+        failure = _error_of(self._restore)
+        others_are_safe = self.spare_others()
+        failure = failure or _error_of(self._prove)
+        if failure is None:
+            self.report.hint = self.report.hint or _CORRECT
+        else:
+            self._tell(f"the rollback failed: {failure.message}")
+            self._tell(self._state())
+            self.report.hint = _BY_HAND if isinstance(failure, _DeadEnd) else _RESUME
+        if not others_are_safe:
+            self.report.hint = _RESUME
+        elif failure is None or isinstance(failure, _DeadEnd):
+            self.undo[self._host] = self.undo[self._host].without(labels=self._labels)
+
+    def postpone(self) -> None:
+        """Leave the host as it is, for inspection. The other hosts still get their files back."""
+        self._tell(f"not rolled back, as requested: {self._state()}")
+        self.spare_others()
+        self.report.hint = f"inspect the host, then {_RESUME}"
+
+    def spare_others(self) -> bool:
+        """Take the new files from the hosts whose turn has not come. Return False if one of them is left to do."""
+        others = [run for run in self.others if self.undo[run.host].writes]
+        errors = run_concurrently(lambda run: _error_of(partial(self._spare, run)), others, workers=OPENING)
+        for run, error in zip(others, errors, strict=True):
+            if error is not None:
+                self.report.lines.append(f"{run.host}: may still have the new files: {error.message}")
+        return all(error is None or isinstance(error, _DeadEnd) for error in errors)
+
+    @property
+    def _host(self) -> str:
+        return self.run.host
+
+    @property
+    def _labels(self) -> list[str]:
+        return [restart.label for restart in self.restarts]
+
+    @property
+    def _shared(self) -> DaemonReading:
+        """The shared files of the daemons that ran, as the settings of no particular process."""
+        formers = (restart.former for restart in self.restarts if restart.former.instance)
+        return DaemonReading("", tuple(path for former in formers for path in former.shared))
+
+    def _tell(self, text: str) -> None:
+        self.report.lines.append(f"{self._host}: {text}")
+
+    def _restore(self) -> None:
+        restored = self._put_back(self.run, [restart.former for restart in self.restarts])
+        for restart in self.restarts:
+            self._start(restart, has_new_files=bool(restored))
+        self._put_back(self.run, [self._shared])
+
+    def _spare(self, run: HostRun) -> None:
+        """Put back the files of another host. If no daemon ran on either host, there is nothing to return to."""
+        if any(map(self.undo[run.host].restart_by, self._labels)):  # it has its own verdict
+            return
+        daemons = [run.read_daemon(label) for label in self._labels if label in run.daemons]
+        if any(daemon.instance for daemon in (*daemons, *(restart.former for restart in self.restarts))):
+            self._put_back(run, [*daemons, self._shared])
+
+    def _put_back(self, run: HostRun, daemons: Sequence[DaemonReading]) -> list[str]:
+        """Undo the writes that these daemons read, the newest first, and return the paths that this has changed."""
+        writes = self.undo[run.host].read_by(*daemons)
+        if not writes:
+            return []
+        if cause := next(filter(None, (write.irreversible for write in writes)), ""):
+            self.report.lines.append(f"{run.host}: keeps its new files: {cause}")
+            return []
+        started = {path: daemon.started for daemon in daemons if daemon.instance for path in daemon.identity}
+        files = [file for write in reversed(writes) for file in write.files]
+        emit(event="rollback", host=run.host)
+        results = self._apply(run, [FormerFile(file, started.get(file.path, math.inf)) for file in files])
+        restored = [file.path for file, result in zip(files, results, strict=True) if result.status is Status.CHANGED]
+        if restored:
+            self.report.lines.append(f"{run.host}: changes taken back: {first(sorted(set(restored)), 6)}")
+        _raise_for(results, BAD, StepFailed)
+        _raise_for(results, {Status.KEPT}, _DeadEnd)
+        self.undo[run.host] = self.undo[run.host].without(writes)
+        return restored
+
+    def _start(self, restart: OpenRestart, has_new_files: bool) -> None:
+        """Start a daemon again. One that works, and has started since its files came back, is left alone."""
+        current = self.run.read_daemon(restart.label).instance
+        has_recovered = bool(current) and not has_new_files and current != restart.failed
+        if has_recovered and restart.was_well:
+            has_recovered = self.health.holds_on(self._host)
+        step = FormerDaemon(self.run.daemons[restart.label], restart.former, "" if has_recovered else current)
+        conditions = []
+        if current and self.health.can_spare is not None:
+            probe = partial(self.health.can_spare, self._host)
+            conditions.append(Precondition(f"the cluster can do without {self._host}", probe, self.health.patience))
+        results = self._apply(self.run, [step], conditions)
+        _raise_for(results, {Status.UNREACHABLE, Status.SKIPPED}, StepFailed)
+        _raise_for(results, {Status.FAILED}, _DeadEnd)
+
+    def _prove(self) -> None:
+        names = ", ".join(self._labels)
+        if self.health.works is None or not any(restart.was_well for restart in self.restarts):
+            self._tell(f"rolled back: {names} runs again; nothing beyond that was checked")
+            return
+        probe = partial(self.health.works, self._host)
+        try:
+            require([Precondition(f"{self._host} is well after the rollback", probe, self.health.patience)])
+        except CheckFailed as error:
+            raise _DeadEnd(error.message) from error
+        self._tell(f"rolled back: {names} runs again, and is well")
+
+    def _apply(
+        self, run: HostRun, steps: Sequence[Step], conditions: Sequence[Precondition] = ()
+    ) -> Sequence[StepResult]:
+        """Make changes like any others: with their gates and preconditions, under the lock, in the journal."""
+        back = run.with_steps(steps)
+        back.guarded(back.look)
+        with part_of_a_change():  # a reviewed plan includes the way back from its changes
+            Waves(self.approval, Targets(), lambda _: steps).make([back], conditions)
+        self.report.results += back.results
+        return back.results
+
+    def _state(self) -> str:
+        """Describe the host as it is now."""
+        try:
+            instances = {label: self.run.read_daemon(label).instance for label in self._labels}
+        except RunbookError as error:
+            return f"its state is unknown: {error.message}"
+        parts = [f"{label} {'runs' if instance else 'does not run'}" for label, instance in instances.items()]
+        writes = self.undo[self._host].read_by(*(restart.former for restart in self.restarts))
+        back = {result.step for result in self.report.results if _is_back(result, self._host)}
+        paths = [file.path for write in writes for file in write.files if FormerFile(file).label not in back]
+        if paths:
+            parts.append(f"not put back: {first(sorted(set(paths)), 6)}")
+        return "; ".join(parts)
+
+
+def _is_back(result: StepResult, host: str) -> bool:
+    return result.host == host and result.status in (Status.OK, Status.CHANGED)
+
+
+def _raise_for(results: Sequence[StepResult], statuses: Collection[Status], kind: type[StepFailed]) -> None:
+    for result in results:
+        if result.status in statuses:
+            raise kind(f"{result.step.removeprefix('rollback of ')}: {result.summary}")
+
+
+def _error_of(action: Callable[[], None]) -> RunbookError | None:
+    """Call `action`, and return its error. Raises RecordError: no work continues unrecorded."""
+    try:
+        action()
+    except RecordError:
+        raise
+    except RunbookError as error:
+        return error
+    return None

@@ -1,0 +1,33 @@
+"""The way back from the replacement of a container. The former one stays, stopped, until the new one is well."""
+
+from __future__ import annotations
+
+from runbook.remote.engine.restartable import DaemonReading
+from runbook.remote.engine.step import Change
+from runbook.remote.ssh.shell import quote
+
+# The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
+_RETURN = """\
+set -e
+id={id}
+called=$(docker inspect --type container -f '{{{{.Name}}}}' "$id")
+made=$(docker inspect --type container -f '{{{{.Id}}}}' {name} 2>/dev/null) || made=$id
+if [ "$made" != "$id" ]; then
+  docker stop "$made" >/dev/null || :
+  docker rm -f "$made" >/dev/null
+fi
+[ "$called" = /{former_name} ] || docker rename "$id" {former_name}
+docker update --restart {policy} "$id" >/dev/null
+docker start "$id" >/dev/null
+"""
+
+
+def return_of(former: DaemonReading, name: str) -> Change:
+    """Return the change that removes the container `name`, and starts the former one with its name and its policy."""
+    script = _RETURN.format(
+        id=quote(former.instance),
+        name=quote(name),
+        former_name=quote(former.details["name"]),
+        policy=quote(former.details["restart"]),
+    )
+    return Change("start the former container", observed=former.instance, content=script.encode())

@@ -1,0 +1,242 @@
+"""The rollback of a restart, over SSH, with real files and a real process on each host."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+from fleet import Fleet
+
+from runbook import events
+from runbook.errors import ApplyFailed, CheckFailed
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.undo_log import UndoLog
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode, Status
+from runbook.steps import Absent, Command, CommandService, File, services
+
+HOSTS = 2
+OWNER = {"owner": str(os.getuid()), "group": str(os.getgid())}
+PROGRAM = """#!/bin/sh
+cd "${0%/*}"
+case $1 in
+start)
+  cat etc/* > loaded
+  nohup sh -c 'grep -q exits loaded && sleep 0.1 && exit; while :; do sleep 1; done' shopd >/dev/null 2>&1 </dev/null &
+  echo $! > pid;;
+stop) kill "$(cat pid)";;
+esac
+"""
+
+
+class Killed(BaseException):
+    """The process of the run ends here."""
+
+
+@dataclass
+class Shop:
+    """A daemon on each host. It exits if one of its files has `exits`, and does not work if one has `hangs`."""
+
+    fleet: Fleet
+    hosts: Hosts
+    journal: list[events.Event]
+
+    def path(self, host, name="etc/shop.conf") -> Path:
+        return self.fleet[getattr(host, "name", host)].home / name
+
+    def file(self, host, content, name="etc/shop.conf", **options):
+        return File(str(self.path(host, name)), content, **OWNER, **options)
+
+    def service(self, host, **options):
+        program, watched = str(self.path(host, "shop.sh")), (str(self.path(host, "etc")), str(self.path(host)))
+        commands = [program, "start"], [program, "stop"]
+        return CommandService("shop", *commands, str(self.path(host, "pid")), "shopd", watched, timeout=1, **options)
+
+    def steps(self, content, **options):
+        return lambda host: [self.file(host, content), self.service(host, **options)]
+
+    def roll(self, content, **options):
+        return self.hosts.rolling(self.steps(content, **options), until=self.works, patience=0.0)
+
+    def works(self, host) -> CheckOutcome:
+        return CheckOutcome(self.running(host) not in (None, "hangs"), f"it runs with {self.running(host)}")
+
+    def pid(self, host) -> int:
+        return int(self.path(host, "pid").read_text())
+
+    def running(self, host) -> str | None:
+        """Return the settings that the process has loaded; None if there is none."""
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if b"shopd" in Path(f"/proc/{self.pid(host)}/cmdline").read_bytes():
+                return self.path(host, "loaded").read_text()
+        return None
+
+    def files(self):
+        paths = [path for host in self.hosts for path in self.path(host, "etc").iterdir()]
+        return {path: (path.read_text(), path.stat().st_mode, path.stat().st_mtime_ns) for path in paths}
+
+    def resume(self) -> None:
+        """Forget all but the journal."""
+        entries = {event["host"]: event for event in self.journal if event["event"] == "undo_log"}
+        self.hosts = replace(self.hosts, undo=UndoLog(lambda: entries), rolls_back=True)
+
+
+@pytest.fixture
+def shop(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    monkeypatch.setattr(services, "STEADY", 0.4)
+    with fleet.hosts() as hosts:
+        shop = Shop(fleet, hosts, [])
+        for host in hosts:
+            shop.path(host, "etc").mkdir()
+            shop.path(host, "shop.sh").write_text(PROGRAM)
+            shop.path(host, "shop.sh").chmod(0o755)
+        unsubscribe = events.subscribe(shop.journal.append)
+        hosts.apply(shop.steps("good"))
+        yield shop
+        unsubscribe()
+        for host in filter(shop.running, hosts):
+            os.kill(shop.pid(host), signal.SIGKILL)
+
+
+@contextmanager
+def at(action, **fields) -> Iterator[None]:
+    """Call `action` at each event that has these fields."""
+    unsubscribe = events.subscribe(
+        lambda event: action() if all(event.get(k) == v for k, v in fields.items()) else None
+    )
+    try:
+        yield
+    finally:
+        unsubscribe()
+
+
+def kill() -> None:
+    raise Killed
+
+
+def test_files_that_were_changed_created_and_removed_come_back_and_no_further_host_is_touched(shop: Shop) -> None:
+    shop.path("node1", "etc/old flag").write_text("")
+    files, other = shop.files(), shop.pid("node2")
+
+    def steps(host):
+        changes = shop.file(host, "new", mode="0600"), shop.file(host, "exits", "etc/new's")
+        return [*changes, Absent(str(shop.path(host, "etc/old flag"))), shop.service(host)]
+
+    with pytest.raises(ApplyFailed, match="node1: rolled back: service shop runs again") as failure:
+        shop.hosts.apply(steps)
+    assert (shop.files(), shop.running("node1"), shop.pid("node2")) == (files, "good", other)
+    assert {result.status for result in failure.value.result if result.host == "node2"} == {Status.SKIPPED}
+
+
+def test_files_of_earlier_calls_come_back_on_all_hosts_and_no_restart_is_due_afterwards(shop: Shop) -> None:
+    files = shop.files()
+    for content in ("first", "hangs"):
+        shop.hosts.apply(lambda host, content=content: [shop.file(host, content), shop.file(host, "kept", "motd")])
+    with pytest.raises(CheckFailed, match="runs again, and is well"):
+        shop.roll("hangs")
+    assert (shop.files(), shop.running("node1")) == (files, "good")
+    assert shop.path("node1", "motd").read_text() == "kept"
+    assert not shop.roll("good").changed
+
+
+def test_a_host_that_came_back_keeps_its_settings(shop: Shop) -> None:
+    values = {"node1": "better", "node2": "exits"}
+    with pytest.raises(ApplyFailed):
+        shop.hosts.rolling(lambda host: shop.steps(values[host.name])(host), until=shop.works)
+    assert [(shop.running(host), shop.path(host).read_text()) for host in values] == [("better",) * 2, ("good",) * 2]
+
+
+def test_a_file_that_someone_has_edited_since_stays(shop: Shop) -> None:
+    edit = at(lambda: shop.path("node1").write_text("by hand"), event="rollback")
+    with edit, pytest.raises(ApplyFailed, match="it was edited since this run wrote it") as failure:
+        shop.roll("exits")
+    assert (shop.path("node1").read_text(), shop.running("node1")) == ("by hand", None)
+    assert f"service shop does not run; not put back: {shop.path('node1')}" in failure.value.message
+
+
+@pytest.mark.parametrize(
+    "moment",
+    [
+        {"step": "service shop", "status": "failed"},
+        {"event": "rollback", "host": "node1"},
+        {"steps": ["rollback of service shop"]},
+        {"event": "rollback", "host": "node2"},
+    ],
+    ids=str,
+)
+def test_the_next_attempt_completes_it_after_a_kill(shop: Shop, moment: dict[str, object]) -> None:
+    files = shop.files()
+    shop.hosts.apply(lambda host: [shop.file(host, "exits")])
+    with at(kill, **moment), pytest.raises(Killed):
+        shop.roll("exits")
+    shop.resume()
+    with pytest.raises(ApplyFailed, match="runs again, and is well"):
+        shop.roll("exits")
+    assert (shop.files(), shop.running("node1")) == (files, "good")
+    assert (
+        sum(
+            event.get("step") == "rollback of service shop" and event.get("status") == "changed"
+            for event in shop.journal
+        )
+        == 1
+    )
+
+
+def test_the_broken_state_can_be_kept_until_the_next_attempt(shop: Shop) -> None:
+    shop.hosts = replace(shop.hosts, rolls_back=False)
+    shop.hosts.apply(lambda host: [shop.file(host, "exits")])
+    with pytest.raises(ApplyFailed, match="not rolled back, as requested: service shop does not run"):
+        shop.roll("exits")
+    assert [shop.path(host).read_text() for host in shop.hosts] == ["exits", "good"]
+    shop.resume()
+    with pytest.raises(ApplyFailed, match="rolled back: service shop runs again"):
+        shop.roll("exits")
+    assert shop.running("node1") == "good"
+
+
+def test_the_guard_of_the_service_can_refuse_its_start(shop: Shop) -> None:
+    def guard(host, change):
+        return [Precondition("the quorum stays", lambda: CheckOutcome(not change.is_rollback, "2 of 3"), 0.0)]
+
+    with pytest.raises(CheckFailed, match=r"the rollback failed: .* the quorum stays") as failure:
+        shop.roll("hangs", guard=guard)
+    assert (shop.path("node1").read_text(), shop.running("node1")) == ("good", "hangs")
+    assert "--resume" in failure.value.hint
+
+
+def test_the_repair_of_a_daemon_that_was_unwell_stays(shop: Shop) -> None:
+    with pytest.raises(CheckFailed):
+        shop.hosts.rolling(shop.steps("repaired"), until=lambda host: CheckOutcome(False, "no quorum"), patience=0.0)
+    assert shop.running("node1") == "repaired"
+
+
+def test_a_stopped_daemon_that_does_not_start_leaves_no_bad_file_where_one_runs(shop: Shop) -> None:
+    shop.hosts.only("node1").apply(lambda host: [shop.service(host, running=False)])
+    shop.hosts.apply(lambda host: [shop.file(host, "exits")])
+    with pytest.raises(ApplyFailed):
+        shop.roll("exits")
+    assert (shop.path("node2").read_text(), shop.running("node1")) == ("good", None)
+
+
+def test_a_secret_file_has_no_copy_and_the_plan_shows_that(shop: Shop) -> None:
+    def steps(host):
+        return [shop.file(host, "exits", secret=True), shop.service(host)]
+
+    cause = f"{shop.path('node1')} is secret, so no copy of it is kept"
+    assert replace(shop.hosts, mode=Mode.PLAN).apply(steps).results[1].summary == f"restart; no rollback: {cause}"
+    with pytest.raises(ApplyFailed) as failure:
+        shop.hosts.apply(steps)
+    assert f"service shop is not rolled back: {cause}" in failure.value.message
+    assert not list(shop.path("node1", "state").rglob("copy"))
+    assert shop.running("node2") == "good"
+
+
+def test_the_plan_names_a_step_that_a_rollback_does_not_undo(shop: Shop) -> None:
+    migration = Command("migrate", "false", "true")
+    plan = replace(shop.hosts, mode=Mode.PLAN).apply(lambda host: [migration, *shop.steps("new")(host)])
+    assert plan.results[2].summary.endswith(f"a rollback does not undo {migration.label}")
