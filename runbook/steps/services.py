@@ -311,7 +311,7 @@ class Service(_Guarded):
         # What a start script passes to `logger` is not always listed under its unit.
         output = f"_SYSTEMD_UNIT={self._unit}", "+", f"SYSLOG_IDENTIFIER={self.name}"
         journal = host.need(JournalLines(("-b", "-n", str(LOG_LINES), *output), LOG_LINES, "short-monotonic"))
-        return journal.messages_since(started)
+        return journal.messages_since(started - STEADY)  # systemd may have begun the next attempt
 
     def script(self, change: Change) -> str:
         name = quote(self.name)

@@ -172,7 +172,7 @@ def _unless_exited(run: HostRun, restarts: Sequence[OpenRestart], is_well: Calla
 def _last_words(daemon: Restartable, state: str) -> list[str]:
     """Return the lines of a log that may show why a daemon failed. After the rollback, no diagnosis finds that."""
     try:
-        lines = [line for line in daemon.last_log_lines(state) if not _ROUTINE.search(line)]
+        lines = [line for line in dict.fromkeys(daemon.last_log_lines(state)) if not _ROUTINE.search(line)]
     except FactUnknown as error:
         lines = [f"(unknown: {error.message})"]
     return [f"  {mask(line)[:300]}" for line in lines[-_SHOWN_LINES:]]

@@ -526,6 +526,10 @@ class HostRun:
         """
         frames = transcript.frames
         confirmed = True
+        if any(frame.status for key, frame in frames.items() if key.startswith("change-")):
+            # A further fact would show the damage, and blame it on the steps that had nothing to do before it.
+            for run in takewhile(lambda run: run.attempted is None, self._left):
+                self._accept(run)
         for run in self._left:
             scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
             if failed := next((frame for frame in scripts if frame.status), None):
