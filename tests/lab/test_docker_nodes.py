@@ -157,7 +157,7 @@ def test_a_container_is_created_started_and_replaced(
     with pytest.raises(GateRefused, match=RECREATE):
         run(other)
     broken = replace(shop, command=("sh", "-c", "echo flag provided but not defined >&2; exit 2"))
-    with pytest.raises(ApplyFailed, match=r"(?s)does not stay up.*flag provided but not defined.*container is back"):
+    with pytest.raises(ApplyFailed, match=r"(?s)does not stay up.*flag provided but not defined.*rolled back"):
         run(broken, yes=True)
     assert ask(node, container) == first
     assert run(other, yes=True) == ("changed", "replace")
