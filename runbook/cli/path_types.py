@@ -34,7 +34,7 @@ class PathType(click.Path):
 
 
 class PathText(click.types.StringParamType):
-    """A `local_path` that is passed on as it was written, or a text that matches the pattern `other`."""
+    """A `local_path` that is passed on unchanged, or a text that matches the pattern `other`."""
 
     def __init__(self, *, other: str = "", hint: str = LOCAL_HINT) -> None:
         self._other, self._hint = other, hint

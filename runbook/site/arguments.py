@@ -206,7 +206,7 @@ SlaveNames = Annotated[tuple[HostParameters, ...], hosts_with("mesos_slave", "sl
 Names = Annotated[tuple[str, ...], PlainValidator(names_in), Metavar("NAMES")]
 """Any names: a list, or separated by commas."""
 InputFile = Annotated[str, AfterValidator(_input_file), Metavar("FILE")]
-"""A file on this machine, as it was written; it may be empty."""
+"""A file on this machine, with its path unchanged; it may be empty."""
 KeyFiles = Annotated[Names, AfterValidator(_key_files)]
 """Files on this machine, or public keys."""
 SiteDirectory = Annotated[str, AfterValidator(_site_directory), Metavar("DIR")]

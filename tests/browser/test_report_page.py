@@ -33,7 +33,7 @@ def tab(browser: Browser) -> Iterator[Page]:
 
 @pytest.fixture(params=[("light", 1200), ("dark", 1200), ("dark", 390)], ids=["light", "dark", "phone"])
 def page(tab: Page, report: str, request: pytest.FixtureRequest) -> Page:
-    """The report, loaded anew."""
+    """The report, freshly loaded."""
     scheme, width = request.param
     tab.emulate_media(media="screen", color_scheme=scheme)
     tab.set_viewport_size({"width": width, "height": 800})
