@@ -264,7 +264,7 @@ class Hosts:
 
         return self.examine_checked(content)
 
-    def apply(self, steps: Steps, name: str = "", deadline: float = DEADLINE) -> ApplyResult:
+    def apply(self, steps: Steps, name: str = "", deadline: float = DEADLINE, *, confirms: bool = True) -> ApplyResult:
         """Bring all hosts to the desired state concurrently, and return the results.
 
         In plan and verify mode nothing is changed. `name` is the title of the results. `deadline` is the number of
@@ -275,7 +275,7 @@ class Hosts:
         chapter. The hosts are then changed as by `rolling`, in the daemon's order.
 
         If a service or container ran, and does not stay up after this run changed its settings, it is rolled back and
-        no further change is started.
+        no further change is started. With `confirms=False`, a later `rolling` of the same steps can still do that.
 
         Raises ApplyFailed if a step failed or a host could not be reached. Raises GateRefused if a change was not
         approved; the hosts concerned then skip all changes of that wave and of later waves. Raises CheckFailed if the
@@ -293,7 +293,7 @@ class Hosts:
         waves, restarts = self._waves(steps), self._restarts(runs)
         restarts.yield_to_unfinished()
         waves.make(runs)
-        for run in restarts.runs:
+        for run in restarts.runs if confirms else ():
             restarts.confirm(run)
         return _concluded(name, self.mode, runs, waves.stopped, restarts.conclude())
 

@@ -189,13 +189,16 @@ class Container(Restartable):
         taking = () if holder is None else ("rename",) if own is None else ("clear", "rename")
         where = "" if holder is None else f" {name}, which publishes {self._at}"
         if differences.keys() - {"restart", "name"}:
+            consequence = self._consequence(inspected, kept)
+            if named_container(host, self._set_aside) is not None:
+                consequence += f"; {self._set_aside}, which an earlier replacement has left, is removed"
             return Change(
                 f"replace{where}{when}",
                 before_after(differences),
                 observed=inspected["Id"],
                 actions=(*taking, "replace"),
                 gate=self.gate,
-                consequence=self._consequence(inspected, kept),
+                consequence=consequence,
                 content=self._successor(inspected, kept, host).encode(),
                 keeps_former=True,
             )
@@ -270,6 +273,11 @@ class Container(Restartable):
         """Return the id of the desired image; empty if the host does not have it yet."""
         image = host.value(InspectedImage(self.image))
         return image.id if image else ""
+
+    @property
+    def _set_aside(self) -> str:
+        """The name of the former container during a replacement."""
+        return f"{self.name}.replaced"
 
     @property
     def _at(self) -> str:
@@ -394,7 +402,7 @@ class Container(Restartable):
         if "clear" in actions:  # it never ran, so it contains nothing
             lines.append(f"docker rm {name} >/dev/null")
         if actions[-1] == "replace":
-            stop = _REPLACE.format(name=name, old=quote(f"{self.name}.replaced"), policy=quote(_POLICY))
+            stop = _REPLACE.format(name=name, old=quote(self._set_aside), policy=quote(_POLICY))
             end = "up || { report; exit 1; }\n" if change.is_revocable else _DONE_OR_BACK
             return "\n".join([*lines, self._require_image(), stop, self._run(change, "back"), end])
         commands = {

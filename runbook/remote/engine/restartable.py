@@ -15,15 +15,15 @@ class DaemonReading:
 
     instance: identifies the running process or container; empty if there is none.
     settings: the files that it reads when it starts, and directories of such files.
-    identity: those of the files by which it finds its data or its cluster.
+    costly: those of the files whose content can cost tasks, data or a quorum. They return only as the daemon read them.
     shared: files that belong to its settings, but that any host of the site may have, such as its address.
-    started: when it started, in seconds since 1970 by the host's clock. Only `identity` needs that.
+    started: when it started, in seconds since 1970 by the host's clock. Only `costly` needs that.
     details: what else the step needs to start it in the same way again, such as its user.
     """
 
     instance: str
     settings: tuple[str, ...]
-    identity: tuple[str, ...] = ()
+    costly: tuple[str, ...] = ()
     shared: tuple[str, ...] = ()
     started: float = 0.0
     details: dict[str, str] = field(default_factory=dict)

@@ -19,6 +19,8 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Status
 from runbook.secrets import mask
 
+_MOMENTARY = 5.0
+"""Seconds for which the check of a daemon that is well may fail, as during an election."""
 _SHOWN_LINES = 5
 _ROUTINE = re.compile(r"^\s|^$|^I\d{4} |\bINFO\b|level=info")
 """Stack frames, usage, and lines of the level INFO."""
@@ -56,21 +58,24 @@ class CallRestarts:
 
     def before_turn(self, run: HostRun) -> None:
         """Note whether the daemon of a host works before it is changed."""
-        run.was_well = bool(run.daemons) and self.health.holds_on(run.host)
+        patience = min(_MOMENTARY, self.health.patience) if run.restarts_daemon else 0.0
+        run.was_well = bool(run.daemons) and self.health.holds_on(run.host, patience)
 
     def await_host(self, run: HostRun, is_well: Callable[[], CheckOutcome]) -> None:
         """Wait until a changed host is well, and confirm its restarts. Raises CheckFailed."""
         revocable = [restart for restart in self.open_on(run) if restart.is_revocable]
-        patience = self.health.patience
-        if self.rolls_back and self.rollback_after is not None and any(restart.was_well for restart in revocable):
-            patience = min(patience, self.rollback_after())
         probe = partial(_unless_exited, run, revocable, is_well)
         try:
-            require([Precondition(f"{run.host} is back", probe, patience)])
+            require([Precondition(f"{run.host} is back", probe, self._patience(revocable))])
         except CheckFailed:
             self._unwell.add(run.host)
             raise
         self.confirm(run)
+
+    def _patience(self, restarts: Sequence[OpenRestart]) -> float:
+        if self.rolls_back and self.rollback_after is not None and any(restart.was_well for restart in restarts):
+            return min(self.health.patience, self.rollback_after())
+        return self.health.patience
 
     def confirm(self, run: HostRun) -> None:
         """Close the restarts of a host whose steps have succeeded. No later rollback takes their files back."""
@@ -104,37 +109,37 @@ class CallRestarts:
         restarts = self.open_on(run)
         if due := [restart for restart in restarts if restart.failed is not None]:
             return due
-        ended, failed = [], []
+        failed, running = [], []
         for restart in restarts:
             daemon = run.daemons[restart.label]
             state = run.state_of(daemon)
             instance = daemon.read_daemon(state).instance
             if self._has_failed(run, restart, instance):
-                failed.append(restart)
-                if restart.is_revocable and (lines := _last_words(daemon, state)):
+                failed.append(_as_failed(run, restart, instance))
+                if failed[-1].is_revocable and (lines := _last_words(daemon, state)):
                     report.lines += [f"{run.host}: {restart.label} logged:", *lines]
             elif instance == restart.former.instance:  # it was not restarted after all
-                self.undo[run.host] = self.undo[run.host].without(labels=[restart.label])
-                continue
-            ended.append((restart, instance))
+                self._close(run, restart)
+            elif restart.is_revocable:
+                running.append(replace(restart, failed=instance))
         writes = self.undo[run.host].read_by(*(restart.former for restart in failed if restart.is_revocable))
         paths = [path for write in writes for path in write.paths]
-        return [
-            replace(restart, failed=instance)
-            for restart, instance in ended
-            if restart in failed or (restart.is_revocable and restart.former.reads(paths))
-        ]
+        return failed + [restart for restart in running if restart.former.reads(paths)]
 
     def _has_failed(self, run: HostRun, restart: OpenRestart, instance: str) -> bool:
-        """Judge a restart by the `instance` that runs now. A daemon that was unwell before may have been repaired."""
-        is_unwell = run.host in self._unwell
+        """Judge a restart by the `instance` that runs now."""
+        was_awaited = run.host in self._unwell
         if restart.label in run.failed_scripts:
             return True
         if not instance:
-            return is_unwell or bool(restart.former.instance)
-        if instance == restart.former.instance or not is_unwell:
+            return was_awaited or bool(restart.former.instance)
+        if instance == restart.former.instance:
             return False
-        return restart.keeps_former or (restart.was_well and not self.health.holds_on(run.host))
+        if was_awaited:
+            return not self.health.holds_on(run.host)
+        if run.failed and restart.was_well and self.health.works:  # the failure of a step has cut off the wait
+            return not self.health.holds_on(run.host, self._patience([restart]))
+        return False
 
     def _take_back(self, run: HostRun, failed: Sequence[OpenRestart], report: RollbackReport) -> None:
         others = [other for other in (*self.runs, *self.outside) if other is not run]
@@ -148,14 +153,24 @@ class CallRestarts:
                 continue
             if restart.former.instance:
                 report.lines.append(f"{run.host}: {restart.label} is not rolled back: {restart.irreversible}")
-            elif not restart.irreversible:  # it did not run before, but the daemons of other hosts may
-                rollback([restart]).spare_others()
-            self.undo[run.host] = self.undo[run.host].without(labels=[restart.label])
+            rollback([restart]).spare_others()
+            self._close(run, restart)
         if revocable := [restart for restart in failed if restart.is_revocable]:
             if self.rolls_back:
                 rollback(revocable).make()
             else:
                 rollback(revocable).postpone()
+
+    def _close(self, run: HostRun, restart: OpenRestart) -> None:
+        self.undo[run.host] = self.undo[run.host].without(labels=[restart.label])
+
+
+def _as_failed(run: HostRun, restart: OpenRestart, instance: str) -> OpenRestart:
+    """Return a restart with its verdict. A daemon that is no worse than before keeps what may be part of a repair."""
+    stays_up = bool(instance) and restart.label not in run.failed_scripts
+    if stays_up and restart.is_revocable and not (restart.was_well or restart.keeps_former):
+        return replace(restart, failed=instance, irreversible="it runs, and did not pass this check before either")
+    return replace(restart, failed=instance)
 
 
 def _unless_exited(run: HostRun, restarts: Sequence[OpenRestart], is_well: Callable[[], CheckOutcome]) -> CheckOutcome:

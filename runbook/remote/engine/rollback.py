@@ -50,9 +50,9 @@ class DaemonHealth:
     can_spare: HostCheck | None = None
     patience: float = 0.0
 
-    def holds_on(self, host: str) -> bool:
-        """Return whether the daemon is known to work at this moment."""
-        return self.works is not None and wait_for(f"{host} works", partial(self.works, host), 0.0).holds
+    def holds_on(self, host: str, patience: float = 0.0) -> bool:
+        """Return whether the daemon is known to work, now or within `patience` seconds."""
+        return self.works is not None and wait_for(f"{host} works", partial(self.works, host), patience).holds
 
 
 @dataclass
@@ -153,7 +153,7 @@ class Rollback:
     @property
     def _shared(self) -> DaemonReading:
         """The shared files of the daemons that ran, as the settings of no particular process."""
-        formers = (restart.former for restart in self.restarts if restart.former.instance)
+        formers = (restart.former for restart in self.restarts if restart.is_revocable)
         return DaemonReading("", tuple(path for former in formers for path in former.shared))
 
     def _tell(self, text: str) -> None:
@@ -170,7 +170,7 @@ class Rollback:
         if any(map(self.undo[run.host].restart_by, self._labels)):  # it has its own verdict
             return
         daemons = [run.read_daemon(label) for label in self._labels if label in run.daemons]
-        if any(daemon.instance for daemon in (*daemons, *(restart.former for restart in self.restarts))):
+        if any(daemon.instance for daemon in daemons) or any(restart.is_revocable for restart in self.restarts):
             self._put_back(run, [*daemons, self._shared])
 
     def _put_back(self, run: HostRun, daemons: Sequence[DaemonReading]) -> list[str]:
@@ -181,7 +181,7 @@ class Rollback:
         if cause := next(filter(None, (write.irreversible for write in writes)), ""):
             self.report.lines.append(f"{run.host}: keeps its new files: {cause}")
             return []
-        started = {path: daemon.started for daemon in daemons if daemon.instance for path in daemon.identity}
+        started = {path: daemon.started for daemon in daemons for path in daemon.costly}
         files = [file for write in reversed(writes) for file in write.files]
         emit(event="rollback", host=run.host)
         results = self._apply(run, [FormerFile(file, started.get(file.path, math.inf)) for file in files])

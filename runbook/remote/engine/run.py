@@ -192,6 +192,12 @@ class HostRun:
         return {run.step.label: daemon for run in self._runs if (daemon := as_daemon(run.step))}
 
     @property
+    def restarts_daemon(self) -> bool:
+        """Whether the next wave replaces the process of a daemon."""
+        changes = (change for step, change in self.changes if as_daemon(step))
+        return any(change.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
+
+    @property
     def has_broken_daemon(self) -> bool:
         """Whether the script of a restart has failed, after this run changed something for a daemon that ran."""
         restarts = self.undo[self.host].restarts if self.undo and self.failed_scripts else ()

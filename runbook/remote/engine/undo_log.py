@@ -136,7 +136,9 @@ def _restart(undo: HostUndo, label: str, daemon: DaemonReading, change: Change, 
     if earlier:
         return replace(earlier, former=daemon, irreversible=earlier.irreversible or irreversible)
     if writes or change.keeps_former or irreversible:
-        return OpenRestart(label, daemon, was_well, irreversible, change.keeps_former)
+        # A shared file that this host did not need was not changed for the daemon, but repaired on other hosts.
+        shared = tuple(path for path in daemon.shared if any(path in write.paths for write in undo.writes))
+        return OpenRestart(label, replace(daemon, shared=shared), was_well, irreversible, change.keeps_former)
     return None
 
 

@@ -15,7 +15,6 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.checks import Precondition, require
 from runbook.remote.engine.limited import LimitedWaves
-from runbook.remote.engine.restartable import as_daemon
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.engine.targets import Targets
@@ -71,8 +70,8 @@ class Waves:
         """Make the changes of hosts that were probed, wave by wave. `conditions` must hold before each wave.
 
         Hosts are changed at the same time, unless a precondition is involved: the change of one host may falsify the
-        precondition of another. The first host that restarts a daemon goes ahead alone, so that a wrong setting stops
-        only one.
+        precondition of another. Hosts also go one at a time until the restart of a daemon has succeeded on one, so
+        that a wrong setting cannot stop them all.
         """
         selected = [run for run in runs if self.targets.include(run.host)]
 
@@ -81,8 +80,9 @@ class Waves:
                 run.skip(reason)
             elif not doubtful or self._may_change(run, conditions, alone):
                 self._looks[run.host] = 0
-                self._has_restarted |= _restarts(run)
+                is_restart = run.restarts_daemon
                 run.guarded(partial(self._limited.act, run) if self._limited else run.act)
+                self._has_restarted |= is_restart and not run.failed
                 if run.has_broken_daemon:
                     self._broken = run.host
 
@@ -96,7 +96,7 @@ class Waves:
             if not self._stop(selected):
                 _relay(left, workers)
             if not (alone or self._has_restarted or self._stop(selected)):
-                left = [run for run in left if _restarts(run)][:1] or left
+                left = [run for run in left if run.restarts_daemon][:1] or left
             run_concurrently(
                 partial(advance, doubtful=gated or alone, alone=alone), left, workers=1 if alone else workers
             )
@@ -203,12 +203,6 @@ def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:
             gates.setdefault(item.gate, []).append(item)
     for gate, changes in gates.items():
         approval.expect(_request(gate, changes))
-
-
-def _restarts(run: HostRun) -> bool:
-    """Return whether the next wave of a host replaces the process of a daemon."""
-    changes = (change for step, change in run.changes if as_daemon(step))
-    return any(change.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
 
 
 def _relay(runs: Sequence[HostRun], workers: int | None) -> None:

@@ -115,6 +115,13 @@ class DockerSnapshot:
             own.selected().run_checked(FORGET)
         return outcome
 
+    def works(self, hosts: Hosts, host: HostParameters) -> CheckOutcome:
+        """Like `recovered`, for a rollback. If Marathon did not answer before, its tasks show nothing about Docker."""
+        if not self.tasks.problem:
+            return self.recovered(hosts, host)
+        now = daemon_states(hosts.only(host.name))[host.name]
+        return DockerSnapshot(self.daemons)._since_snapshot(host, now, MarathonTasks)
+
     def compare(self, host: HostParameters, now: DaemonState, ask: Callable[[], MarathonTasks]) -> CheckOutcome:
         """Compare the state `now` of a host with this snapshot, and with what the host awaits.
 

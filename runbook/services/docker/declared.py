@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook.errors import StepFailed
@@ -83,6 +83,10 @@ class DeclaredDockerSettings(JsonMembers):
             for key in changed
             if not docker.settings.reports(key)  # the restart judges those by their value in use
         ]
+        if waiting := [key for key in changed if key in current.foreign]:
+            edit = replace(
+                edit, irreversible=f"Docker has never run with the former {', '.join(waiting)} of {SETTINGS}"
+            )
         return with_costs(edit, "docker", changes)
 
     def script(self, change: Change) -> str:

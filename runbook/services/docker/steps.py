@@ -306,6 +306,7 @@ def one_at_a_time(hosts: Hosts, steps: Steps, daemons: Mapping[str, DaemonState]
         order=lambda members: sorted(members, key=lambda host: host.name not in unwell),
         name=name,
         patience=PATIENCE,
+        works=lambda host: snapshot.works(hosts, host),
     )
 
 

@@ -201,6 +201,9 @@ class _DockerRules(_Rules):
     def is_back(self, host: HostParameters) -> CheckOutcome:
         return self._before.recovered(self.hosts, host)
 
+    def works(self, host: HostParameters) -> CheckOutcome:
+        return self._before.works(self.hosts, host)
+
 
 def _unless_plain(name: str) -> tuple[str, str] | None:
     """Refuse a package name with a version or a glob: rpm reports it as not installed, which hides an upgrade."""

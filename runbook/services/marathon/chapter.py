@@ -174,7 +174,9 @@ class MarathonChapter(ChapterWithApps):
         awaiting = awaiting_mesos(self.members)
         if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
             # Not as a rolling change: while one of them is left, no restarted instance may find a leader.
-            self.members.only(*stalled).apply(by_host(self._start_steps), name="restart stalled instances")
+            self.members.only(*stalled).apply(
+                by_host(self._start_steps), name="restart stalled instances", confirms=False
+            )
         return self.members.rolling(
             by_host(lambda host, flags: self._start_steps(host, flags, upgrade, host.name in awaiting)),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,

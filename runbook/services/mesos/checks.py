@@ -371,6 +371,16 @@ class MasterEnsemble:
             reasons.append(f"cannot tell whether the master on {host} votes: {', but '.join([error.message, *signs])}")
         return self._outcome(False, "; ".join(reasons), _UNKNOWN)
 
+    def can_spare_silent(self, host: str) -> CheckOutcome:
+        """Check that a master which runs, but does not answer, may be restarted with the quorum that it has."""
+        if len(self.views) == 1 and not self.strangers:
+            return self._outcome(True, f"{host} is the only master")
+        if self.leader is None:
+            return self._undecided([host])
+        needed, remaining = self.answering[self.leader].quorum or self.quorum, self._replicas_besides(host)
+        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
+        return self._outcome(remaining >= needed, text, _START_OTHERS)
+
     def is_back(self, host: str) -> CheckOutcome:
         """2.2.6: check that the master on `host` answers, names a living leader, and has its log replica online.
 

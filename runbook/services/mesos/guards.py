@@ -9,6 +9,7 @@ from functools import partial
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
+from runbook.remote.presence import Presence
 from runbook.services.common.daemon.configured import connected, in_place
 from runbook.services.common.daemon.costs import INTERRUPT as INTERRUPT
 from runbook.services.common.daemon.flags import Flags
@@ -75,13 +76,21 @@ class MasterGuard:
             return (configured,)
         spared = Precondition(f"the cluster can do without {host}", partial(self._can_spare, host))
         if change.is_rollback:
-            return (spared,)
+            return (replace(spared, probe=partial(self._can_roll_back, host)),)
         return configured, *before_interruption(self.site, change), spared
 
     def _has_settings(self, host: str, change: Change) -> CheckOutcome:
         if all(member.name != host for member in self.site.having("mesos_master")):
             return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
         return _configured(self.site, self.hosts, host, self.settings, change, MASTER)
+
+    def _can_roll_back(self, host: str) -> CheckOutcome:
+        """A master that has failed may hang. Whether it votes does not matter if the others are a quorum without it."""
+        with connected(self.site, self.hosts) as hosts:
+            ensemble = MasterEnsemble.ask(self.site, hosts)
+            if ensemble.presence(host) is not Presence.UNKNOWN:
+                return self._can_spare(host)
+            return with_votes(self.site, ensemble, hosts).can_spare_silent(host)
 
     def _can_spare(self, host: str) -> CheckOutcome:
         with connected(self.site, self.hosts) as hosts:

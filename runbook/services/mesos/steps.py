@@ -59,6 +59,7 @@ SECTIONS = {
 QUORUM_FILE = f"/etc/{MASTER}/quorum"
 QUORUM = "change-quorum"
 """The gate for changing the quorum of masters that have already run."""
+_MOVED_LOG = "the master's log has moved"
 _NEW_QUORUM = "the quorum changes"
 
 
@@ -211,7 +212,7 @@ class MasterService(ConfiguredDaemon):
         is_moved = flags.running_value("work_dir") not in (None, self.work_dir)
         if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host_of(state), self.work_dir):
             step = replace(step, flags=replace(self.flags, judged=self.flags.judged | {"work_dir"}))
-            step = replace(step, irreversible="the master's log has moved")
+            step = replace(step, irreversible=_MOVED_LOG)
         return super(MasterService, step).plan(state, pending)
 
 
@@ -238,6 +239,8 @@ class WorkDir(File):
                 f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
                 f"mv {quote(before)}/replicated_log {quote(desired)}/; then run this again",
             )
+        if before != desired and has_replica(host, desired):
+            return replace(change, irreversible=_MOVED_LOG)
         return change
 
 

@@ -266,6 +266,15 @@ class Ensemble:
         text = f"{serving} members serve without {host}, quorum needs {needed}"
         return self._outcome(serving >= needed, text, "start the members that do not run")
 
+    def does_without(self, host: str) -> bool:
+        """Return whether there are no other members, or they are known to serve as a quorum by themselves."""
+        if len(self.members) == 1:
+            return True
+        if len(self.leaders) != 1 or (self.config is not None and self.config.groups):
+            return False
+        others = [member for member in (*self.leaders, *self.followers) if member is not self[host]]
+        return len(others) >= self._needed_without(self[host])
+
     def _needed_without(self, member: EnsembleMember) -> int:
         """Return the majority of the longest list in force while `member` is away: the leader's, or its successor's."""
         leader = self.leaders[0]

@@ -221,6 +221,11 @@ class ManagedMember(MemberService):
         unit = HostMember(self.site, host_of(state)).unit or ""
         return replace(daemon, shared=(ZK_FILE,), details=daemon.details | {"unit": unit})
 
+    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+        """Raises StepFailed if the former zoo.cfg has someone's edit that would hide the member's data."""
+        moved = replace(self, running_settings=None)._moved_data(HostMember(self.site, host_of(state)))
+        return with_costs(super().plan_rollback(state, former), "zookeeper", moved)
+
     def last_log_lines(self, state: str) -> Sequence[str]:
         host = host_of(state)
         log = newest_log(host, self.site.zookeeper.log_dir)

@@ -31,10 +31,18 @@ class MemberGuard:
         spared = Precondition(f"the cluster can do without {host}", lambda: self.can_spare(host, starts=starts))
         # The wait for deployments comes first, so that it does not outdate what the others have read.
         idle = [replace(claim, probe=self._no_deployment) for claim in before_interruption(self.site, change)]
-        if not starts or change.is_rollback:  # a rollback keeps the id and the members
+        if change.is_rollback:  # it keeps the id and the members
+            return (replace(spared, probe=lambda: self._can_roll_back(host)),)
+        if not starts:
             return *idle, spared
         member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
         return *idle, member, spared
+
+    def _can_roll_back(self, host: str) -> CheckOutcome:
+        """A member that has failed may hang. Whether it votes does not matter if the others are a quorum without it."""
+        if ensemble_of(self.site, self._running()).does_without(host):
+            return CheckOutcome(True, f"no other member needs {host} for its quorum")
+        return self.can_spare(host, starts=True)
 
     def _no_deployment(self) -> CheckOutcome:
         """Without a quorum, Marathon may not answer at all. That must not prevent the repair of the ensemble."""

@@ -211,9 +211,32 @@ def test_the_guard_of_the_service_can_refuse_its_start(shop: Shop) -> None:
 
 
 def test_the_repair_of_a_daemon_that_was_unwell_stays(shop: Shop) -> None:
-    with pytest.raises(CheckFailed):
+    shop.hosts.apply(lambda host: [shop.file(host, "repaired")])
+    with pytest.raises(CheckFailed, match="not rolled back: it runs, and did not pass this check before either"):
         shop.hosts.rolling(shop.steps("repaired"), until=lambda host: CheckOutcome(False, "no quorum"), patience=0.0)
-    assert shop.running("node1") == "repaired"
+    assert (shop.running("node1"), shop.path("node2").read_text()) == ("repaired", "good")
+
+
+def test_a_daemon_that_hangs_is_rolled_back_if_a_later_step_fails(shop: Shop) -> None:
+    warm_up = Command("warm up", "false", "false")
+    with pytest.raises(ApplyFailed, match="runs again, and is well"):
+        shop.hosts.rolling(lambda host: [*shop.steps("hangs")(host), warm_up], until=shop.works, patience=0.0)
+    assert shop.running("node1") == "good"
+
+
+def test_a_rolling_change_judges_a_restart_that_was_not_confirmed(shop: Shop) -> None:
+    shop.hosts.only("node1").apply(shop.steps("hangs"), confirms=False)
+    shop.hosts.only("node1").apply(lambda host: [shop.service(host, running=False)])
+    with pytest.raises(ApplyFailed, match="rolled back"):
+        shop.roll("exits")
+    assert shop.running("node1") == "good"
+
+
+def test_other_hosts_lose_the_bad_file_also_without_a_way_back(shop: Shop) -> None:
+    shop.hosts.apply(lambda host: [shop.file(host, "exits")])
+    with pytest.raises(ApplyFailed, match="is not rolled back: it migrates"):
+        shop.roll("exits", irreversible="it migrates")
+    assert [shop.path(host).read_text() for host in shop.hosts] == ["exits", "good"]
 
 
 def test_a_stopped_daemon_that_does_not_start_leaves_no_bad_file_where_one_runs(shop: Shop) -> None:

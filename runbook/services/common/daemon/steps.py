@@ -287,14 +287,17 @@ class ConfiguredDaemon(PackagedDaemon):
         daemon, host = super().read_daemon(state), host_of(state)
         flags = self._read(host)
         settings = {*daemon.settings, *self.flags.defaults, *flags.launch.files}
-        identity = {ZK_FILE, *(flag.path for flag in flags.assigned if flags.holds_state(flag.name))}
+        costly = {ZK_FILE, *(flag.path for flag in flags.assigned if self._is_costly(flag.name))}
         return replace(
             daemon,
             settings=tuple(sorted(settings)),
-            identity=tuple(sorted(identity)),
+            costly=tuple(sorted(costly)),
             shared=(ZK_FILE,),
             started=self.started_on(host) or 0.0,
         )
+
+    def _is_costly(self, name: str) -> bool:
+        return name in self.flags.registered or cost_of(self.flags.role, name) in (Cost.TASKS, Cost.IDENTITY)
 
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         differences = super().compare(state, pending)

@@ -1,0 +1,41 @@
+"""What the guards of the cluster's daemons allow on the way back, judged by the invariants."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+
+from .bad_values import EDITS
+from .model import MASTER, ZOOKEEPER
+from .moves import Command, Incident, Setup
+from .parameters import Parameters
+from .simulation import Simulation, simulated
+
+
+@pytest.fixture(autouse=True)
+def on_the_model() -> Iterator[None]:
+    with simulated():
+        yield
+
+
+@pytest.mark.parametrize(("chapter", "daemon", "host"), [("1", ZOOKEEPER, "node1"), ("2", MASTER, "node2")])
+def test_a_daemon_that_runs_and_is_silent_is_restarted(chapter: str, daemon: str, host: str) -> None:
+    simulation = Simulation(Setup(chapter, Parameters()), Counter())
+    before = dict(simulation.cluster.hosts[host].files)
+    simulation.play(EDITS[chapter][1])
+    simulation.play(Command(meanwhile=Incident("timeout", host, daemon), when=4))  # after three files and its restart
+    assert (host, f"rollback of service {daemon}") in simulation.runs[-1].judge.changes
+    assert simulation.cluster.ready(daemon)[host].files == before
+
+
+def test_a_quorum_that_the_master_never_ran_with_does_not_return() -> None:
+    simulation, path = Simulation(Setup("2", Parameters()), Counter()), "/etc/mesos-master/quorum"
+    masters = [simulation.cluster.hosts[name] for name in simulation.parameters.hosts]
+    for host in masters:
+        simulation.cluster.write(host, path, "1\n")
+    simulation.play(EDITS["2"][0])
+    simulation.play(Command())
+    assert "runs again, and is well" in str(simulation.runs[-1].error)
+    assert {host.files[path] for host in masters} == {"2\n"}
