@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
+from . import bad_values
 from .model import MASTER, SLAVE, ZOO_CFG, ZOOKEEPER
 from .moves import Command, Edit, Incident, Move, Setup
 from .parameters import Parameters
-from .seams import World
 from .simulation import Simulation, simulated
 
 pytestmark = pytest.mark.slow
@@ -50,8 +50,7 @@ UNDISTURBED = {
 
 
 @pytest.fixture(autouse=True)
-def model(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    monkeypatch.setattr("runbook.records.record.history_of", lambda directory: World.process.record.history)
+def model() -> Iterator[None]:
     with simulated():
         yield
 
@@ -113,3 +112,18 @@ def test_a_later_change_by_somebody_else_asks(name: str, incident: Incident, ste
         assert not simulation.run(replace(command, approval="--plan") if apply.operation else command)
         assert unplanned(simulation)[0]["step"].endswith(step)
     assert simulation.run(Command(again="resume")), simulation.runs[-1].error
+
+
+def test_an_edit_after_a_kill_in_the_middle_of_its_file_asks() -> None:
+    simulation, apply = planned(Setup("2", Parameters()), Edit("cluster", "b"), Command())
+    simulation.run(replace(apply, crash_after=1))
+    simulation.cluster.write(simulation.cluster.hosts["node1"], "/etc/mesos-master/cluster", "by-hand\n")
+    assert not simulation.run(Command(again="resume", approval="--plan"))
+    assert [row["host"] for row in unplanned(simulation)] == ["node1"]
+
+
+def test_a_rollback_is_within_the_plan() -> None:
+    simulation, apply = planned(Setup("2", Parameters(), bad_values=True), bad_values.EDITS["2"][0], Command())
+    simulation.play(apply)
+    assert "runs again, and is well" in str(simulation.runs[-1].error)
+    assert not unplanned(simulation)

@@ -144,6 +144,8 @@ class HostLimit:
         label = redact(change.step)
         listings = [listing for listing in self.listed if listing.step == label]
         causes = [effect for effect in self.effects if effect.is_planned]
+        if change.touches & change.files.keys():  # a file is replaced whole or not at all, so a try explains no state
+            causes = [cause for cause in causes if cause.step != label or cause.is_complete]
         if listings and change.is_in_use:
             return ""
         if any(_is_as_listed(change, listing, causes) for listing in listings) or self._follows(change, causes):

@@ -83,7 +83,7 @@ class DeclaredDockerSettings(JsonMembers):
             for key in changed
             if not docker.settings.reports(key)  # the restart judges those by their value in use
         ]
-        if waiting := [key for key in changed if key in current.foreign]:
+        if waiting := DaemonSettings.of(host, dict.fromkeys(changed)).due:
             edit = replace(
                 edit, irreversible=f"Docker has never run with the former {', '.join(waiting)} of {SETTINGS}"
             )

@@ -63,7 +63,7 @@ def _is_no_shorter(before: str, after: str) -> bool:
 
 
 def _seconds(duration: str) -> float | None:
-    """Read a duration of Mesos, or one of Marathon, which is in milliseconds and has no unit."""
+    """Read a duration of Mesos, or one of Marathon or ZooKeeper, which is in milliseconds and has no unit."""
     amount = re.fullmatch(rf"(\d+(?:\.\d+)?)({'|'.join(SECONDS)})?", duration)
     return float(amount[1]) * SECONDS[amount[2] or "ms"] if amount else None
 
@@ -72,7 +72,13 @@ _IN_LEADER = "it acts only in a leader, so a wrong value shows only after all st
 _MESOS_LOGGING = CostRow(Cost.RESTART, "log_dir logging_level logbufsecs quiet external_log_file GLOG_*")
 
 _ZOOKEEPER = (
-    CostRow(Cost.RESTART, "tickTime initLimit syncLimit cnxTimeout tcpKeepAlive minSessionTimeout maxSessionTimeout"),
+    CostRow(Cost.RESTART, "tickTime initLimit syncLimit cnxTimeout tcpKeepAlive minSessionTimeout"),
+    CostRow(
+        Cost.LEADER,
+        "maxSessionTimeout",
+        "with a shorter time, which is in milliseconds, the leaders of Mesos and Marathon can lose their sessions",
+        unless=_is_no_shorter,
+    ),
     CostRow(Cost.RESTART, "clientPort maxClientCnxns clientPortListenBacklog globalOutstandingLimit"),
     CostRow(Cost.RESTART, "snapCount preAllocSize autopurge.purgeInterval autopurge.snapRetainCount"),
     CostRow(Cost.RESTART, "4lw.commands.whitelist admin.enableServer fsync.warningthresholdms"),
@@ -246,6 +252,7 @@ COSTS: Mapping[DaemonRole, tuple[CostRow, ...]] = {
 }
 
 _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
+    "zookeeper": {"maxSessionTimeout": "40000"},  # 20 ticks of the usual length
     "mesos_master": {
         "registry": "replicated_log",
         "registry_strict": "false",

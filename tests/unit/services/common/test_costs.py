@@ -38,6 +38,8 @@ def test_each_setting_has_one_row_and_each_refusal_a_way_out(role: DaemonRole) -
         ("zookeeper", "leaderServes", None, "no", ("change-setting",)),
         ("marathon", "task_launch_timeout", None, "600", ("interrupt-tasks",)),
         ("marathon", "task_launch_timeout", None, "600000", ()),
+        ("zookeeper", "maxSessionTimeout", None, "60", ("change-setting",)),
+        ("zookeeper", "maxSessionTimeout", None, "60000", ()),
         ("marathon", "task_launch_confirm_timeout", "600000", None, ("interrupt-tasks",)),
         ("mesos_slave", "executor_registration_timeout", "5mins", "90secs", ("interrupt-tasks",)),
         ("mesos_slave", "executor_registration_timeout", None, "90secs", ()),
