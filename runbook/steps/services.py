@@ -70,7 +70,7 @@ def started_at(host: HostFacts, process: HostProcess) -> float:
     """Return the latest moment at which a process can have started, in seconds since 1970.
 
     So a file that was written before the start is never newer. The kernel counts the start in ticks since the boot,
-    which leaves about 20 ms open. systemd accesses /proc/PID at once, and that stamps it by the clock of the files.
+    which leaves about 20 ms open. The first access to /proc/PID stamps it by the clock of the files, often sooner.
     Setting the host's clock moves the result, but no file's time.
     """
     latest = host.need(Clock()).time_of(process.started + 1)
