@@ -250,5 +250,5 @@ bench: environment .venv-bench/.ready ## benchmarks against other tools (their o
 	$(BIN)/python -m benchmarks.records
 
 .PHONY: down
-down: ## take the rehearsal cluster down
+down: environment ## take the rehearsal cluster down
 	$(BIN)/runbook lab down

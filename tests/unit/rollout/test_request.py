@@ -30,7 +30,7 @@ RECORDED: dict[str, Any] = {
     "max_errors": "1",
     "max_concurrency": "10%",
 }
-UNRECORDED = {"mode": "verify", "outputs": Path("/srv/outputs"), "no_input": True, "verbose": True}
+UNRECORDED = {"mode": "verify", "outputs": Path("/srv/outputs"), "no_input": True, "verbose": True, "no_rollback": True}
 OF_THE_COMMAND = {"site", "name", "plan", "resume", "retry_failed", "accept_changes", "sign", "notify", "as_json"}
 
 
