@@ -19,6 +19,7 @@ from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.step import Change, StateStep, check_name, check_path, host_of
+from runbook.remote.gates.request import GateRequest
 from runbook.remote.probes import HOST_PROCESSES
 from runbook.remote.ssh.shell import quote
 from runbook.site import Role, Site
@@ -291,17 +292,21 @@ class Service(_Guarded):
     def keeps_running(self) -> bool:
         return self.running
 
+    @property
+    def _request(self) -> GateRequest:
+        return GateRequest(self.gate or "", self.consequence)
+
     def read_daemon(self, state: str) -> DaemonReading:
         unit = self.unit_on(host_of(state))
         instance = f"{unit.main_pid} since {unit.active_since}" if unit.active in ("active", "reloading") else ""
         settings = (*self.restart_if_newer, *self._files, *(f"{file}.d" for file in self._files))
-        return DaemonReading(instance, settings, details={"consequence": self.consequence})
+        return DaemonReading(instance, settings, details={"approved": self._request.plan})
 
     def plan_rollback(self, state: str, former: DaemonReading) -> Change:
         """The gate is asked again only if the consequence is no longer the one that was approved."""
         runs = bool(self.read_daemon(state).instance)
         change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
-        if self.gate and (runs or self.gates_start) and self.consequence != former.details.get("consequence"):
+        if self.gate and (runs or self.gates_start) and self._request.plan != former.details.get("approved"):
             return change.with_gate(self.gate, self.consequence)
         return change
 

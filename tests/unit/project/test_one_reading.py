@@ -28,6 +28,7 @@ EXCEPTIONS = {
     "services.versions.steps": "keeps units and settings as they were while yum replaces a package",
     "services.zookeeper.boot": "the text of the unit's ExecStartPre",
     "services.zookeeper.process": "finds the process and its unit in the script that stops or starts it",
+    "steps.container_rollback": "checks that the former container exists before it removes the new one",
     "steps.containers": "checks and waits for the container that it changes",
     "steps.images": "checks the tag after `docker load`, before the archive is removed",
     "steps.services": "waits for the process that it starts or stops",
@@ -42,9 +43,10 @@ def test_no_further_module_reads_a_host_by_itself() -> None:
 
 
 def test_only_commands_have_a_probe() -> None:
-    """The collector's probe is its own dry run, and a judged step passes on the probe of a user's."""
+    """The collector's probe is its own dry run. A judged step and a rollback pass on the probe of a user's."""
     assert {kind.__name__ for kind in kinds() if "probe" in vars(kind)} == {
         "Command",
+        "FormerDaemon",
         "JudgedStep",
         "RunGarbageCollector",
     }
