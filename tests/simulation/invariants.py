@@ -163,7 +163,7 @@ class Judge:
         for name, process in self.cluster.running(SLAVE).items():
             current = all(process.files.get(path) == text for path, text in self.cluster.hosts[name].files.items())
             watched = self.may_change is None or name in self.may_change
-            if name < host and process.stuck and current and watched and "service" in action:
+            if name < host and process.stuck and current and watched and re.search("service|of the slave", action):
                 raise Violation("rolling", f"{action}, although the slave on {name} is not back")
 
     def _judge_app(self, action: str, name: str, instances: int, pinned: str, path: str) -> None:
