@@ -166,8 +166,8 @@ def test_a_docker_that_does_not_start_is_explained_with_its_earlier_settings(
     try:
         with pytest.raises(ApplyFailed, match="configuration option: no-such-key") as failed:
             open_chapter(RegistryChapter, "apply", yes=True).trust()
-        backup = str(failed.value).partition("or restore ")[2].partition(" ")[0]
-        assert json.loads(ask(node, f"cat {backup}")) == broken
+        backup = str(failed.value).partition("except secret ones, are in ")[2].split()[0]
+        assert json.loads(ask(node, f"cat {backup}/etc/docker/daemon.json")) == broken
     finally:
         configure(ask, node, {KEY: [address]})
         ask(node, "systemctl reset-failed docker docker.socket; systemctl start docker")

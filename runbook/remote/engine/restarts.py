@@ -17,6 +17,7 @@ from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.undo_log import OpenRestart, UndoLog
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Status
+from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 
 _MOMENTARY = 5.0
@@ -151,8 +152,9 @@ class CallRestarts:
             if restart.is_revocable:
                 self.undo[run.host] = self.undo[run.host].with_restart(restart)
                 continue
-            if restart.former.instance:
-                report.lines.append(f"{run.host}: {restart.label} is not rolled back: {restart.irreversible}")
+            reason = restart.irreversible if restart.former.instance else "it did not run before"
+            backup = f"any files that this run replaced, except secret ones, are in {state_path('backup', run.record)}"
+            report.lines.append(f"{run.host}: {restart.label} is not rolled back: {reason}; {backup}")
             rollback([restart]).spare_others()
             self._close(run, restart)
         if revocable := [restart for restart in failed if restart.is_revocable]:

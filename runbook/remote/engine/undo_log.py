@@ -135,7 +135,7 @@ def _restart(undo: HostUndo, label: str, daemon: DaemonReading, change: Change, 
     irreversible = _obstacle(change, (write.irreversible for write in writes))
     if earlier:
         return replace(earlier, former=daemon, irreversible=earlier.irreversible or irreversible)
-    if writes or change.keeps_former or irreversible:
+    if writes or (daemon.instance and (change.keeps_former or irreversible)):
         # A shared file that this host did not need was not changed for the daemon, but repaired on other hosts.
         shared = tuple(path for path in daemon.shared if any(path in write.paths for write in undo.writes))
         return OpenRestart(label, replace(daemon, shared=shared), was_well, irreversible, change.keeps_former)
