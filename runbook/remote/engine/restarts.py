@@ -11,7 +11,7 @@ from runbook.errors import CheckFailed, HostUnreachable, RecordError, RunbookErr
 from runbook.events import emit
 from runbook.facts.fact import FactUnknown
 from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
-from runbook.remote.engine.restartable import Restartable
+from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.rollback import DaemonHealth, Rollback, RollbackReport
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.undo_log import OpenRestart, UndoLog
@@ -19,11 +19,12 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Status
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
+from runbook.wording import first
 
 _MOMENTARY = 5.0
 """Seconds for which the check of a daemon that is well may fail, as during an election."""
 _SHOWN_LINES = 5
-_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |\bINFO\b|level=info")
+_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info")
 """Stack frames, usage, and lines of the level INFO."""
 
 
@@ -103,7 +104,23 @@ class CallRestarts:
                 continue
             if failed:
                 self._take_back(run, failed, report)
+        report.lines = report.lines or self._left_waiting()
         return report
+
+    def _left_waiting(self) -> list[str]:
+        """Name the new files of the daemons whose restart was refused. They stay, because no start has failed."""
+        hosts: list[str] = []
+        paths: set[str] = set()
+        for run in self.runs:
+            skipped = [run.daemons[label] for label in run.withheld_daemons]
+            daemons = (DaemonReading("", tuple(daemon.activates)) for daemon in skipped)
+            if skipped and (writes := self.undo[run.host].read_by(*daemons)):
+                hosts.append(run.host)
+                paths.update(path for write in writes for path in write.paths)
+        if not hosts:
+            return []
+        files = first(sorted(paths), 6)
+        return [f"{first(hosts, 20)}: not restarted; the next start, also at a boot, reads the untried {files}"]
 
     def _failed_on(self, run: HostRun, report: RollbackReport) -> list[OpenRestart]:
         """Return the restarts of a host that have failed, and those whose daemons share a new file with them."""

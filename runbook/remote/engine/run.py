@@ -192,6 +192,12 @@ class HostRun:
         return {run.step.label: daemon for run in self._runs if (daemon := as_daemon(run.step))}
 
     @property
+    def withheld_daemons(self) -> list[str]:
+        """The labels of the `daemons` whose change was due, and was skipped."""
+        skipped = (run for run in self._runs if run.pending and run.result and run.result.status is Status.SKIPPED)
+        return [run.step.label for run in skipped if as_daemon(run.step)]
+
+    @property
     def restarts_daemon(self) -> bool:
         """Whether the next wave replaces the process of a daemon."""
         changes = (change for step, change in self.changes if as_daemon(step))

@@ -210,6 +210,12 @@ def test_the_guard_of_the_service_can_refuse_its_start(shop: Shop) -> None:
     assert "--resume" in failure.value.hint
 
 
+def test_a_refused_restart_names_the_files_that_wait(shop: Shop) -> None:
+    shop.hosts.apply(lambda host: [shop.file(host, "new")])
+    with pytest.raises(CheckFailed, match=r"node1, node2: not restarted; .* untried .*shop\.conf"):
+        shop.roll("new", guard=lambda *_: [Precondition("the quorum stays", lambda: CheckOutcome(False, "no"), 0.0)])
+
+
 def test_the_repair_of_a_daemon_that_was_unwell_stays(shop: Shop) -> None:
     shop.hosts.apply(lambda host: [shop.file(host, "repaired")])
     with pytest.raises(CheckFailed, match="not rolled back: it runs, and did not pass this check before either"):
