@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from .bad_values import EDITS
+from .commands import Run
 from .model import MASTER, ZOOKEEPER
 from .moves import Command, Incident, Setup
-from .parameters import Parameters
+from .parameters import PORTS, Parameters
 from .simulation import Simulation, simulated
 
 
@@ -39,3 +41,16 @@ def test_a_quorum_that_the_master_never_ran_with_does_not_return() -> None:
     simulation.play(Command())
     assert "runs again, and is well" in str(simulation.runs[-1].error)
     assert {host.files[path] for host in masters} == {"2\n"}
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply"])
+def test_another_client_port_is_refused_before_any_file(
+    mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    simulation, file = Simulation(Setup("1", Parameters()), Counter()), tmp_path / "site.yml"
+    monkeypatch.setitem(PORTS, 2199, "nothing")
+    file.write_text(simulation.parameters.text().replace("sync_limit:", "client_port: 2199, sync_limit:"))
+    run = Run(simulation.cluster, Command(mode=mode), Counter(), None, None)
+    assert not run.execute("1", simulation.parameters, file)
+    assert "runs with clientPort 2181, expected 2199" in str(run.error)
+    assert not run.judge.changes

@@ -32,7 +32,13 @@ from runbook.services.zookeeper.connection import connection_steps
 from runbook.services.zookeeper.files import MemberFiles
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.member import newest_log
-from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
+from runbook.services.zookeeper.running import (
+    RunningMember,
+    ensemble_of,
+    refuse_other_port,
+    refuse_split,
+    running_members,
+)
 from runbook.services.zookeeper.settings import DeclaredKeys
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.site import HostParameters
@@ -65,7 +71,9 @@ class ZooKeeper(Chapter):
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
-            refuse_split(self.site, self._running_members())
+            running = self._running_members()
+            refuse_split(self.site, running)
+            refuse_other_port(self.site, running)
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:

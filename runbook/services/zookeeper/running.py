@@ -13,6 +13,7 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, PathStatus, text_of
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.loaded_file import backup_at
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
@@ -170,6 +171,22 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
     election = site.zookeeper.init_limit * site.zookeeper.tick_time / 1000
     asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)
     return Ensemble(tuple(map(completed, asked.members)), grouped)
+
+
+def refuse_other_port(site: Site, running: Mapping[str, RunningMember]) -> None:
+    """Raise StepFailed if the ensemble runs at another client port than that of the parameters.
+
+    No guard can ask such members, so each restart would be refused, but only after all hosts have got the new port.
+    """
+    desired = str(site.zookeeper.client_port)
+    ports = {member.in_force.values.get("clientPort", desired) for member in running.values() if member.pid}
+    if not ports or desired in ports or any(member.runs for member in Ensemble.ask(site).members):
+        return
+    current = ", ".join(sorted(ports))
+    raise StepFailed(
+        f"ZooKeeper runs with clientPort {current}, expected {desired}: the runbook cannot move a running ensemble",
+        f"set zookeeper.client_port to {current}; or change zoo.cfg and restart the members by hand: {KEEP_QUORUM}",
+    )
 
 
 def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostParameters | None = None) -> None:
