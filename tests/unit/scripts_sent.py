@@ -52,6 +52,9 @@ from runbook.operations.members import steps as member_steps
 from runbook.operations.move_registry.steps import retired_container
 from runbook.remote import serving
 from runbook.remote.engine.fetching import script_of
+from runbook.remote.engine.former_files import FormerFile, KeptFile, keeping
+from runbook.remote.engine.restartable import DaemonReading
+from runbook.remote.engine.rollback import FormerDaemon
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -112,6 +115,7 @@ from runbook.site import Site
 from runbook.steps import Command, CommandService, Package, Rpm, Service
 from runbook.steps import files as steps
 from runbook.steps.container_options import ContainerMount
+from runbook.steps.container_rollback import return_of
 from runbook.steps.containers import Container
 from runbook.steps.images import Image
 from runbook.steps.labels import ContainerDirectory
@@ -124,6 +128,8 @@ MARKER = f"runbook-{'0' * 24}"
 """The marker of the scripts made here."""
 ID = "3fcc29f52928" + "0" * 52
 ADDRESS = "10.142.233.154:8600"
+KEPT = KeptFile.of("/etc/it's one", "record", "0")
+FORMER = DaemonReading(ID, (), details={"name": "registry", "restart": "always"})
 
 
 # sites
@@ -243,6 +249,9 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield Service("x", restart_if_newer=("/etc/x",), may_end_once=True)
         yield CommandService("x", ("/opt/x", "up"), ("/opt/x", "down"), "/run/x.pid", "x.jar", directory="/opt/a b")
         yield PackagedDaemon("x", package="x")
+        yield docker_steps.DockerUnit("docker", package="x")
+        yield FormerFile(KEPT)
+        yield FormerDaemon(Service("x"), FORMER, "")
         yield ConfiguredDaemon("x", package="x", flags=flag_source(mesos_steps.MASTER))
 
 
@@ -257,6 +266,8 @@ def _container(*actions: str) -> Change:
 CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     steps.File: WRITES,
     JudgedStep: (Change("", actions=("restart",)),),
+    FormerFile: (Change("put back"),),
+    FormerDaemon: (Change("", actions=("restart",)),),
     steps.EditedFile: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
@@ -468,6 +479,22 @@ def _of_software() -> Iterator[tuple[str, str]]:
         )
 
 
+def _of_rollback(site: Site) -> Mapping[str, str]:
+    """Return the scripts that keep a way back, and those that take it."""
+    member, container = zookeeper.service(site), registry_steps.container(site)
+    restart = Change("", actions=("stop", "start"), is_revocable=True)
+    back = Change("", actions=("start",), content=b"user=root\nunit=''\n", is_rollback=True)
+    return {
+        "change that keeps its file": keeping([KEPT], steps.File(KEPT.path, "x").script(WRITES[0])),
+        "revocable restart of ZooKeeper": member.script(restart),
+        "revocable start of ZooKeeper": member.script(replace(restart, actions=("start",))),
+        "rollback of ZooKeeper": member.script(back),
+        "revocable replacement of a container": container.script(replace(_container("replace"), is_revocable=True)),
+        "rollback of a container": container.script(replace(return_of(FORMER, "registry"), is_rollback=True)),
+        "removal of a former container": container.discard_script(FORMER),
+    }
+
+
 def _streamed_data(site: Site) -> Mapping[str, str]:
     """Return the scripts that save and restore the database, configuration and data directories."""
     server = ContainedServer(cast(Any, None), ID, 3306, mysql_client.Account("root", Secret("secret")))
@@ -537,7 +564,7 @@ def collected() -> dict[str, str]:
         image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)
         made["probe of an archive with two tags"] = question(image.probe())
     made["sudo"] = SUDO_TEXT
-    made |= _streamed_data(site()) | dict(_of_software())
+    made |= _streamed_data(site()) | _of_rollback(site()) | dict(_of_software())
     made |= {f"fact {kind.__name__}": kind.script for kind in kinds(Fact)}
     made["time limit of a fact"] = script_of(FactBatch((ReaderId(),)))
     made["input of a stream"] = with_input("cat > /x && input_complete")

@@ -6,13 +6,12 @@ after a kill, continues from the last entry.
 
 from __future__ import annotations
 
+import json
 import threading
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Any
-
-import msgspec
 
 from runbook.events import emit
 from runbook.remote.engine.former_files import KeptFile, keeping
@@ -96,13 +95,13 @@ class UndoLog:
 
     def __setitem__(self, host: str, state: HostUndo) -> None:
         if state != self[host]:
-            emit(event="undo_log", host=host, **msgspec.json.decode(msgspec.json.encode(state)))
+            emit(event="undo_log", host=host, **json.loads(json.dumps(asdict(state))))
             self._loaded()[host] = state
 
     def _loaded(self) -> dict[str, HostUndo]:
         with self._loading:
             if self._hosts is None:
-                self._hosts = msgspec.convert(self._earlier(), dict[str, HostUndo])
+                self._hosts = {host: _decoded(entry) for host, entry in self._earlier().items()}
             return self._hosts
 
     def scripts(self, host: str, record: str, wave: Iterable[tuple[Step, Change, str]], was_well: bool) -> list[str]:
@@ -124,6 +123,12 @@ class UndoLog:
             scripts.append(script if change.irreversible else keeping(files, script))
         self[host] = undo
         return scripts
+
+
+def _decoded(entry: object) -> HostUndo:
+    import msgspec  # a run without changes starts faster without it
+
+    return msgspec.convert(entry, HostUndo)
 
 
 def _restart(undo: HostUndo, label: str, daemon: DaemonReading, change: Change, was_well: bool) -> OpenRestart | None:

@@ -62,6 +62,7 @@ def test_only_the_core_creates_pieces() -> None:
         "_released.queries.probe_pieces",
         "remote.engine.fetching._piece",
         "remote.engine.run.HostRun._pieces",
+        "remote.engine.run.HostRun.run_script",
         "remote.engine.run._StepRun.probe",
         "remote.hosts.Hosts.run.run_on",
         "remote.ssh.relay._run",
