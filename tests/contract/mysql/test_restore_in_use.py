@@ -85,7 +85,9 @@ class Bank:
                 self.standing = event["lines"]
 
         bench, backup, part = self.bench, backup or self.backup, self.bench.part(**selection)
-        operation: Any = SimpleNamespace(mode=Mode.APPLY, directory=Path("record"), agree=agree)
+        operation: Any = SimpleNamespace(
+            mode=Mode.APPLY, directory=Path("record"), agree=agree, hosts=lambda: bench.hosts
+        )
         undo = Undo(bench.store, bench.hosts.site, backup, part.selection, ["database"])
         unsubscribe = events.subscribe(listen)
         try:
