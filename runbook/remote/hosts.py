@@ -293,8 +293,9 @@ class Hosts:
         waves, restarts = self._waves(steps), self._restarts(runs)
         restarts.yield_to_unfinished()
         waves.make(runs)
-        for run in restarts.runs if confirms else ():
-            restarts.confirm(run)
+        if confirms:
+            for run in restarts.runs:
+                restarts.confirm(run)
         return _concluded(name, self.mode, runs, waves.stopped, restarts.conclude())
 
     def rolling(

@@ -74,7 +74,7 @@ class Incident:
     | `redefine`, `delete` | somebody gives more memory to, or deletes, /web (`number` 0) or /files (1) |
     | `schedule`, `quota` | somebody sets a window for the host, or a quota, of size `number`; 0 removes it |
     | `edit`, `erase` | somebody adds a comment to zoo.cfg on the host, or removes a flag of its master |
-    | `tune` | somebody changes a setting that the runbook writes for the daemon on the host |
+    | `tune` | another operator changes a setting that the runbook writes for the daemon on the host |
     | `discover` | the master on the host turns out to have `--ip_discovery_command` in place of `--ip` |
     | `stop`, `wipe`, `start` | Marathon is stopped; is stopped and loses its znodes; is started |
     | `repair` | the faults end, but what was killed stays down |

@@ -1,4 +1,4 @@
-"""The apply of a plan needs no further approval unless somebody has changed the cluster since."""
+"""The apply of a plan needs no further approval unless another operator has changed the cluster since."""
 
 from __future__ import annotations
 

@@ -54,9 +54,11 @@ class CallRestarts:
     def yield_to_unfinished(self) -> bool:
         """If an earlier rollback has not ended, skip all changes of this call, and return True."""
         due = [run.host for run in self.runs if any(restart.failed is not None for restart in self.open_on(run))]
-        for run in self.runs if due else ():
+        if not due:
+            return False
+        for run in self.runs:
             run.skip(f"not changed, because {', '.join(due)} is rolled back")
-        return bool(due)
+        return True
 
     def before_turn(self, run: HostRun) -> None:
         """Note whether the daemon of a host works before it is changed."""

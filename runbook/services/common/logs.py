@@ -39,7 +39,7 @@ def _path_on(host: HostFacts, directory: LogDirectory) -> str:
 def level_on(host: HostFacts, directory: LogDirectory) -> str:
     """Return the lowest level that a daemon logs; INFO for a plain path. Raises StepFailed.
 
-    Each start creates the file of that level anew (src/logging/logging.cpp of Mesos 0.28.0 and 1.11.0).
+    Each start creates a new file for that level (src/logging/logging.cpp of Mesos 0.28.0 and 1.11.0).
     """
     if isinstance(directory, str):
         return "INFO"

@@ -346,7 +346,10 @@ def _incompatibilities(
     differences = []
     if stored is not None:
         differences = incompatibilities(stored, SlaveInfo.desired(flags, Machine.read(facts, work_dir)))
-    for name in ("domain", "default_role") if stored is None else ("domain",):  # what `stored` does not show
+    not_stored = ["domain"]
+    if stored is None:
+        not_stored.append("default_role")
+    for name in not_stored:
         before, after = (read.running_value(name) if read.running else files.get(name)), flags.get(name)
         default = "*" if name == "default_role" else ""
         if not same_value(name, before or default, after or default) and UNKNOWN not in (after or ""):

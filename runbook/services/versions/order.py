@@ -127,8 +127,12 @@ class UpgradeOrder:
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return what must hold before `change` of the daemon on `host`. A start activates the installed package."""
         fits = Precondition(f"the version on {host} fits the cluster", partial(self._may_start, host))
-        may_upgrade = starts(change) and not change.is_rollback
-        return [*([fits] if may_upgrade else []), *(self.then(host, change) if self.then else [])]
+        conditions = []
+        if starts(change) and not change.is_rollback:
+            conditions.append(fits)
+        if self.then:
+            conditions.extend(self.then(host, change))
+        return conditions
 
     @property
     def _component(self) -> Component:
