@@ -27,8 +27,9 @@ cd "${0%/*}"
 case $1 in
 start)
   cat etc/* > loaded
-  nohup sh -c 'grep -q exits loaded && sleep 0.1 && exit; while :; do sleep 1; done' shopd >/dev/null 2>&1 </dev/null &
-  echo $! > pid;;
+  # It reports its pid after its last exec, during which its command line is empty.
+  body='echo $$; exec >/dev/null; grep -q exits loaded && sleep 0.1 && exit; while :; do sleep 1; done'
+  echo "$(nohup sh -c "$body" shopd 2>/dev/null </dev/null &)" > pid;;
 stop) kill "$(cat pid)";;
 esac
 """
