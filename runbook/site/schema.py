@@ -27,7 +27,7 @@ from pydantic import (
 )
 
 from runbook.secrets import SecretReference
-from runbook.site.declared import DECLARED_IN, DaemonRole, DeclaredFlags, DeclaredJson, DeclaredProperties
+from runbook.site.declared import DECLARED_IN, DaemonRole, DeclaredFlags, DeclaredJson, DeclaredProperties, SettingText
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
 from runbook.site.ssh_route import Route
@@ -239,6 +239,9 @@ class HostParameters(Parameters):
     # the services that the host runs
     roles: Annotated[tuple[Role, ...], AfterValidator(_not_empty), AfterValidator(_unique)]
     ssh: SshParameters = SshParameters()
+    read_only: Switch = False  # plan, apply and verify leave this host out; quorums still count it
+    # parameters that have another value on this host, by their dotted names, such as {mesos.slave.work_dir: /data}
+    overrides: dict[str, JsonValue] = {}
     # ZooKeeper's id of this member (2.2.1); null: the position among the zookeeper hosts, from 1
     myid: Annotated[int, Field(strict=True, ge=1, le=255)] | None = None
     observer: Switch = False  # a ZooKeeper member without a vote: it serves clients and does not count for the majority
@@ -565,6 +568,24 @@ class BackupParameters(Parameters):
     keep: KeepParameters = KeepParameters()
 
 
+class ImprovementParameters(Parameters):
+    """What the runbook adds to a cluster. `adopt` switches off each one that the cluster does not have."""
+
+    # Gain: each daemon has one log file, which is rotated and cannot fill the disk. Cost: `syslog.config` and its
+    # namesake in /etc/logrotate.d are written, and rsyslog restarts.
+    log_rotation: Switch = True
+    # Gain: with LIBPROCESS_IP, the masters reach Marathon even if its host's name resolves to a loopback address.
+    # Cost: each Marathon restarts once; tasks keep running.
+    libprocess_ip: Switch = True
+    # Gain: MySQL's passwords leave Marathon's API, for files that only root can read. Cost: MySQL restarts once.
+    mysql_password_files: Switch = True
+    # Gain: Marathon shows whether MySQL accepts connections; the check never kills it. Cost: MySQL restarts once.
+    mysql_health_check: Switch = True
+    # Gain: an apply proves once that tasks recover, images can be pushed, and MySQL's data outlives its container.
+    # Cost: temporary apps run, a test image stays in the registry, and MySQL is killed once, behind a gate.
+    drills: Switch = True
+
+
 OwnValues = dict[str, JsonValue] | None
 """A section that a user's own chapter describes (`runbook.site.own`); null if it has nothing below its key."""
 
@@ -618,6 +639,10 @@ class SiteParameters(Parameters):
     apps: dict[AppId, AppDefinition] = Field(default_factory=_document_apps)
     # more apps: files, directories or globs. A file holds an app, a group, a list, or a saved answer of Marathon.
     app_files: tuple[LocalPath, ...] = ()
+    improvements: ImprovementParameters = ImprovementParameters()
+    # What `adopt` found and no parameter expresses, with its value on each host. The runbook leaves it so, and reports
+    # a later edit as drift. Remove an entry to let the parameters decide, and read the plan.
+    as_found: dict[str, dict[Slug, SettingText]] = {}
     backups: BackupParameters = BackupParameters()
     # gates that are approved in advance, for runs without a person
     approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_unique)] = ()
