@@ -48,6 +48,8 @@ class AdoptedApps:
     mysql: dict[str, Any] = field(default_factory=dict)
     images: dict[str, str] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    secrets: dict[str, str] = field(default_factory=dict, repr=False)
+    """The values that Marathon showed, by the reference that stands for them, such as `env:RUNBOOK_MYSQL_PASSWORD`."""
 
 
 def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
@@ -64,6 +66,9 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
             continue
         if app["id"] == database:
             result.mysql = _mysql(app, slaves) | ({} if name == MYSQL else {"app": name})
+            for variable in ("MYSQL_ROOT_PASSWORD", "MYSQL_PASSWORD"):
+                if isinstance(value := (app.get("env") or {}).get(variable), str):
+                    result.secrets[f"env:RUNBOOK_{variable}"] = value
             result.images[MYSQL] = familiar(image_of(app))
             result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
             continue
@@ -98,6 +103,7 @@ def _add(result: AdoptedApps, name: str, definition: App, variables: set[str]) -
         for part in place[:-1]:
             parent = parent[part]
         parent[place[-1]] = {"secret": f"env:{variable}"}
+        result.secrets[f"env:{variable}"] = found[place]
         result.findings.append(_readable(name, _dotted(place), f"put its whole value in {variable}"))
     result.apps[name] = definition
 

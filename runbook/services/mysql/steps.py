@@ -42,6 +42,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File
 from runbook.steps.labels import ContainerDirectory
+from runbook.steps.permissions import ClosedToOthers
 from runbook.wording import plural
 
 DATA = "/var/lib/mysql"
@@ -162,6 +163,12 @@ class PasswordFile(File):
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.required
+
+
+def data_steps(site: Site) -> tuple[Step, ...]:
+    """Return the steps of 6.1 for the data directory on `data_host`. They need no secret."""
+    volume = site.mysql.volume
+    return DataDirectory(volume, mode="0700"), ContainerDirectory(volume), ClosedToOthers("MySQL's data", (volume,))
 
 
 def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[Step, ...]:
