@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from runbook.errors import Problem
 from runbook.site.app_fields import unknown_fields
 from runbook.site.app_files import Declaration
+from runbook.site.overrides import OVERRIDABLE, uses
 from runbook.site.roles import Role
 from runbook.site.schema import SiteParameters
 from runbook.site.source import ParameterFile
@@ -53,6 +54,10 @@ def _unused(site: SiteParameters) -> Iterator[tuple[str, str, str]]:
     for section, role in _SECTIONS.items():
         if not site.having(role):
             yield section, f"no host has the role {role}", f"give a host the role {role}"
+    for name in OVERRIDABLE:
+        users = [host for host in site.hosts if uses(host, name)]
+        if users and all(name in host.overrides for host in users):
+            yield name, "every host that uses it overrides it", "remove the override of a host"
     if site.ssh.become_password and all(host.ssh.become != "sudo" for host in site.hosts):
         yield "ssh.become_password", "no host uses sudo", "set ssh.become: sudo"
     if site.registry.tls and site.registry.security != "tls":

@@ -16,12 +16,14 @@ from runbook.site.source import Location, ParameterFile
 from runbook.site.values import SWITCH_HINT, shortened
 
 
-def record_errors(error: ValidationError, file: ParameterFile, model: type[BaseModel] = SiteParameters) -> None:
+def record_errors(
+    error: ValidationError, file: ParameterFile, model: type[BaseModel] = SiteParameters, *, within: Location = ()
+) -> None:
     """Record each of pydantic's errors as a problem of the file, unless the value is already refused.
 
-    `model` describes the whole file.
+    `model` describes the whole file. `within`: the location of the value, if it was validated alone.
     """
-    details = [(_location(detail), detail) for detail in error.errors(include_url=False)]
+    details = [((*within, *_location(detail)), detail) for detail in error.errors(include_url=False)]
     for location, detail in [(location, detail) for location, detail in details if not file.is_refused(location)]:
         file.refuse_value(location, detail["input"], *_explanation(detail, location, model))
 

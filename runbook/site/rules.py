@@ -12,7 +12,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from runbook.errors import Problem
 from runbook.site import app_fields, apps
@@ -27,9 +27,12 @@ from runbook.site.values import shortened
 from runbook.site.yaml_source import Location, ParameterFile, as_location
 from runbook.wording import plural
 
+if TYPE_CHECKING:
+    from runbook.site.site import Site
+
 Violation = tuple[Location | str, str, str]
 """The arguments of `ParameterFile.problem`: the location or dotted name of the field, the message, and the hint."""
-Rule = Callable[[SiteParameters, ParameterFile], Iterator[Violation]]
+Rule = Callable[["Site", ParameterFile], Iterator[Violation]]
 _RULES: list[tuple[tuple[str, ...], Rule]] = []
 
 PORTS = tuple(field for facts in ROLES.values() for field in facts.ports)
@@ -50,9 +53,10 @@ def rule(*fields: str) -> Callable[[Rule], Rule]:
     return declare
 
 
-def violations(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
+def violations(site: Site, file: ParameterFile) -> Iterator[Problem]:
     """Yield a problem for each violation of a rule. Rules that read a refused field are skipped."""
     refused = {".".join(part for part in location if isinstance(part, str)) for location in file.refused}
+    refused = {name.removeprefix("hosts.overrides.") for name in refused}
     for fields, check in _RULES:
         if not any(_overlap(field, other) for field in fields for other in refused):
             yield from itertools.starmap(file.problem, check(site, file))
@@ -63,7 +67,7 @@ def _overlap(name: str, other: str) -> bool:
     return f"{name}.".startswith(f"{other}.") or f"{other}.".startswith(f"{name}.")
 
 
-def _hosts(
+def located_hosts(
     site: SiteParameters, file: ParameterFile, role: Role | None = None
 ) -> Iterator[tuple[Location, HostParameters]]:
     """Yield the valid hosts (those with a role, if given), each with its location in the file."""
@@ -102,7 +106,7 @@ def _https(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
 def aliases_have_a_configuration(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     if site.ssh.alias is not None:
         yield "ssh.alias", "an alias names one host, not all", "move it to `ssh:` of that host"
-    for location, host in _hosts(site, file):
+    for location, host in located_hosts(site, file):
         config = host.ssh.config if "config" in host.ssh.model_fields_set else site.ssh.config
         if host.ssh.alias is not None and config is None:
             yield (*location, "ssh", "alias"), "no file defines this alias", "set `ssh.config: ~/.ssh/config`"
@@ -112,17 +116,17 @@ def aliases_have_a_configuration(site: SiteParameters, file: ParameterFile) -> I
 def roles_have_what_they_need(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     for role, facts in ROLES.items():
         if facts.needs and not site.having(facts.needs):
-            for location, _ in itertools.islice(_hosts(site, file, role), 1):
+            for location, _ in itertools.islice(located_hosts(site, file, role), 1):
                 message = f"role {role} requires at least one host with role {facts.needs}"
                 hint = f"give a host the role {facts.needs}, or remove {role}"
                 yield (*location, "roles"), message, hint
 
 
 @rule("mesos.slave.containerizers")
-def containers_have_docker(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    for location, host in _hosts(site, file):
+def containers_have_docker(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    for location, host in located_hosts(site, file):
         users = [role for role in host.roles if ROLES[role].created_in]
-        if "mesos_slave" in host.roles and "docker" in site.mesos.slave.containerizers.split(","):
+        if "mesos_slave" in host.roles and "docker" in site.on(host).mesos.slave.containerizers.split(","):
             users.append("mesos_slave")
         if users and "docker" not in host.roles:
             hint = "add the role docker"
@@ -136,7 +140,7 @@ def containers_have_docker(site: SiteParameters, file: ParameterFile) -> Iterato
 def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     settings: dict[str, Role] = {"myid": "zookeeper", "observer": "zookeeper"}
     settings |= {of_host.partition(".")[0]: role for role, (_, of_host) in DECLARED_IN.items()}
-    for location, host in _hosts(site, file):
+    for location, host in located_hosts(site, file):
         for field, role in settings.items():
             if (*location, field) in file.lines and role not in host.roles:
                 message = f"no effect, because {host.name} does not have the role {role}"
@@ -147,7 +151,7 @@ def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> 
 def hosts_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     for field in ("name", "address"):
         first: dict[str, Location] = {}
-        for location, host in _hosts(site, file):
+        for location, host in located_hosts(site, file):
             value = getattr(host, field)
             if (earlier := first.setdefault(value, location)) != location:
                 message = f"{value} is already the {field} of hosts[{earlier[1]}]"
@@ -157,7 +161,7 @@ def hosts_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Viol
 
 @rule()
 def one_registry(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    registries = [*_hosts(site, file, "registry")]
+    registries = [*located_hosts(site, file, "registry")]
     for location, _ in registries[1:]:
         message = f"{registries[0][1].name} already has the role registry; two registries would not share their images"
         yield (*location, "roles"), message, "give the role to one host"
@@ -166,7 +170,7 @@ def one_registry(site: SiteParameters, file: ParameterFile) -> Iterator[Violatio
 @rule("hosts.roles")
 def myids_are_unique(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     members: dict[int, str] = {}
-    for (location, host), myid in zip(_hosts(site, file, "zookeeper"), site.member_ids, strict=True):
+    for (location, host), myid in zip(located_hosts(site, file, "zookeeper"), site.member_ids, strict=True):
         if (*location, "myid") in file.refused:
             continue
         if (holder := members.setdefault(myid, host.name)) != host.name:
@@ -201,11 +205,13 @@ def _even(count: int, role: Role, permission: str) -> Iterator[Violation]:
 
 
 @rule("zookeeper")
-def unit_has_no_blanks(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    for name in ("home", "data_dir", "log_dir", "pid_dir"):
-        if site.zookeeper.start_at_boot and " " in getattr(site.zookeeper, name):
-            message = "the unit of zookeeper.start_at_boot cannot have a path with a blank"
-            yield f"zookeeper.{name}", message, "name a link to the directory, or start ZooKeeper by your own unit"
+def unit_has_no_blanks(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    for location, host in located_hosts(site, file, "zookeeper"):
+        for name in ("home", "data_dir", "log_dir", "pid_dir"):
+            if site.zookeeper.start_at_boot and " " in getattr(site.on(host).zookeeper, name):
+                place, _ = _given(file, location, f"zookeeper.{name}")
+                message = "the unit of zookeeper.start_at_boot cannot have a path with a blank"
+                yield place, message, "name a link to the directory, or start ZooKeeper by your own unit"
 
 
 # flags and settings
@@ -217,7 +223,7 @@ def _declarations(
     """Yield each `flags` and `settings` of the file: daemon, location, values, and the values that it adds to."""
     for role, (of_site, of_host) in DECLARED_IN.items():
         yield role, as_location(of_site), site.value(of_site), {}
-        for location, host in _hosts(site, file, role):
+        for location, host in located_hosts(site, file, role):
             yield role, (*location, *as_location(of_host)), operator.attrgetter(of_host)(host), site.value(of_site)
 
 
@@ -282,67 +288,93 @@ def _conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> 
 # ports
 
 
+def _given(file: ParameterFile, host: Location, *fields: str) -> tuple[Location, str]:
+    """Return the place and name of the field to correct for a host.
+
+    That is the first field that the host overrides, or else the first that the file gives, or else the last.
+    """
+    places = [((*host, "overrides", field), field) for field in fields]
+    places += [(as_location(field), field) for field in fields]
+    return next(((place, field) for place, field in places if place in file.lines), places[-1])
+
+
 @rule(*PORTS)
-def ports_differ(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    clashes: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for host in site.hosts:
+def ports_differ(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    clashes: dict[tuple[Location, int, str], list[str]] = defaultdict(list)
+    for location, host in located_hosts(site, file):
         for (first, port), (second, other) in itertools.combinations(site.listening(host).items(), 2):
             if port == other:
-                clashes[first, second].append(host.name)
-    for (first, second), names in clashes.items():
-        field, holder = (first, second) if file.gives(first) and not file.gives(second) else (second, first)
-        message = f"port {site.value(field)} is already used by {holder} on {', '.join(names)}"
-        yield field, message, "choose another port for one of them"
+                place, field = _given(file, location, second, first)
+                clashes[place, port, first if field == second else second].append(host.name)
+    for (place, port, holder), names in clashes.items():
+        message = f"port {port} is already used by {holder} on {', '.join(names)}"
+        yield place, message, "choose another port for one of them"
 
 
 @rule("mesos.slave.ports", *PORTS)
-def ports_are_not_offered(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    ranges = site.mesos.slave.ports
-    offered: dict[str, list[str]] = defaultdict(list)
-    for host in site.having("mesos_slave"):
+def ports_are_not_offered(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    offered: dict[tuple[Location, str, int, PortRanges], list[str]] = defaultdict(list)
+    for location, host in located_hosts(site, file, "mesos_slave"):
+        ranges = site.on(host).mesos.slave.ports
         for field, port in site.listening(host).items():
             if port in ranges:
-                offered[field].append(host.name)
-    rest = ranges - PortRanges.of(map(site.value, offered))
-    for field, names in offered.items():
+                place, _ = _given(file, location, "mesos.slave.ports", field)
+                offered[place, field, port, ranges].append(host.name)
+    taken = PortRanges.of(port for _, _, port, _ in offered)
+    for (place, field, port, ranges), names in offered.items():
+        rest = ranges - taken
         yield (
-            "mesos.slave.ports" if file.gives("mesos.slave.ports") else field,
-            f"{field} {site.value(field)} is within mesos.slave.ports {ranges} on {', '.join(names)}: Mesos offers the "
+            place,
+            f"{field} {port} is within mesos.slave.ports {ranges} on {', '.join(names)}: Mesos offers the "
             "port to tasks without checking whether it is free",
             f'set mesos.slave.ports to "{rest}", or move {field} out of them' if rest else "choose other ranges",
         )
 
 
 @rule("open_ports", *PORTS)
-def public_ports_are_open(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    for role, facts in ROLES.items():
-        field = facts.public_port
-        if field and site.having(role) and site.value(field) not in site.open_ports:
-            port = f"{field} {site.value(field)}"
-            message = f"{port} is outside open_ports {site.open_ports}: it is not reachable from outside the cluster"
-            hint = "choose a port within open_ports, or add this port to open_ports if the firewall allows it"
-            yield field if file.gives(field) else "open_ports", message, hint
+def public_ports_are_open(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    for location, host in located_hosts(site, file):
+        for field in filter(None, (ROLES[role].public_port for role in host.roles)):
+            if (port := site.on(host).value(field)) not in site.open_ports:
+                yield (
+                    _given(file, location, field, "open_ports")[0],
+                    f"{field} {port} is outside open_ports {site.open_ports}: it is not reachable from outside the "
+                    "cluster",
+                    "choose a port within open_ports, or add this port to open_ports if the firewall allows it",
+                )
 
 
 @rule("open_ports", "mesos.slave.ports")
-def offered_ports_are_open(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    ranges = site.mesos.slave.ports
-    if site.having("mesos_slave") and ranges - site.open_ports:
-        yield (
-            "mesos.slave.ports" if file.gives("mesos.slave.ports") else "open_ports",
-            f"mesos.slave.ports {ranges} exceed open_ports {site.open_ports}: tasks would get ports that are not "
-            "reachable from outside the cluster (section 3.3)",
-            "choose ranges within open_ports, or add these ports to open_ports if the firewall allows them",
-        )
+def offered_ports_are_open(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    for place, ranges in _offered_ports(site, file).items():
+        if ranges - site.open_ports:
+            yield (
+                place if place in file.lines else "open_ports",
+                f"mesos.slave.ports {ranges} exceed open_ports {site.open_ports}: tasks would get ports that are not "
+                "reachable from outside the cluster (section 3.3)",
+                "choose ranges within open_ports, or add these ports to open_ports if the firewall allows them",
+            )
 
 
 @rule("mesos.slave.ports")
-def two_ports_are_no_range(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    numbers = [file.written.get(("mesos", "slave", "ports", position)) for position in range(2)]
-    if all(numbers) and len(site.mesos.slave.ports) == len(site.mesos.slave.ports.spans) == 2:
-        first, last = site.mesos.slave.ports
-        message = f"ambiguous: the two ports {first} and {last}, or all ports from {first} to {last}"
-        yield "mesos.slave.ports", message, f'write "{first}-{last}" for the range, or "{first},{last}" for two ports'
+def two_ports_are_no_range(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    for place, ranges in {
+        as_location("mesos.slave.ports"): site.mesos.slave.ports,
+        **_offered_ports(site, file),
+    }.items():
+        numbers = [file.written.get((*place, position)) for position in range(2)]
+        if all(numbers) and len(ranges) == len(ranges.spans) == 2:
+            first, last = ranges
+            message = f"ambiguous: the two ports {first} and {last}, or all ports from {first} to {last}"
+            yield place, message, f'write "{first}-{last}" for the range, or "{first},{last}" for two ports'
+
+
+def _offered_ports(site: Site, file: ParameterFile) -> dict[Location, PortRanges]:
+    """Return each value of `mesos.slave.ports` that a slave has, by its place."""
+    return {
+        _given(file, location, "mesos.slave.ports")[0]: site.on(host).mesos.slave.ports
+        for location, host in located_hosts(site, file, "mesos_slave")
+    }
 
 
 # registry
@@ -378,7 +410,7 @@ def web_ui_supports_tls(site: SiteParameters, file: ParameterFile) -> Iterator[V
 
 @rule()
 def web_ui_reaches_registry(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    for location, host in _hosts(site, file, "registry"):
+    for location, host in located_hosts(site, file, "registry"):
         if site.having("registry_web") and (host.address == "localhost" or host.address.startswith("127.")):
             message = f"the registry web UI cannot reach the registry at {host.address} from its container"
             # Inside the container, the loopback address is the container itself.
@@ -407,8 +439,10 @@ def mysql_runs_on_a_slave(site: SiteParameters, file: ParameterFile) -> Iterator
 
 
 @rule("mysql.instances", "mysql.host_port", "mysql.volume", "mesos.slave.ports")
-def mysql_instances_do_not_collide(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+def mysql_instances_do_not_collide(site: Site, file: ParameterFile) -> Iterator[Violation]:
     mysql, ranges = site.mysql, site.mesos.slave.ports
+    if slaves := site.having("mesos_slave"):
+        ranges = site.on(mysql.host or slaves[0]).mesos.slave.ports
     if mysql.instances > 1:
         message = f"{mysql.instances} servers would share the data directory {mysql.volume} and corrupt it"
         hint = "keep 1; define another server as an app with a directory of its own"

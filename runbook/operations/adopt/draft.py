@@ -18,6 +18,7 @@ from runbook.operations.adopt.survey import UNITS, DaemonSurvey, HostSurvey
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.versions import version_numbers
 from runbook.site import ROLES, Role
+from runbook.site.overrides import OVERRIDABLE
 from runbook.site.schema import SiteParameters
 
 Value = TypeVar("Value")
@@ -138,7 +139,9 @@ class Draft:
             self.notes[tuple(name.split("."))] = "as the daemons report it: no package of it was found"
         for host, own in versions.items():
             if host not in installable and version_numbers(own) != version_numbers(version or ""):
-                evidence, hint = f"{name} is {version}, and this host has {own}", "finish the upgrade by other means"
+                self.override(host, name, own)
+            if version_numbers(own) != version_numbers(version or ""):
+                evidence, hint = f"{name} is {version}, and this host has {own}", "it keeps that by its `overrides`"
                 self.findings.append(
                     Finding(host, "the hosts have different versions", evidence, hint, Severity.WARNING)
                 )
@@ -163,17 +166,32 @@ class Draft:
         return entry
 
     def common(self, name: str, values: Mapping[str, Value]) -> Value | None:
-        """Return a parameter's most common value, and add a finding for each host with a different value.
+        """Return a parameter's most common value. A host with another value overrides it, or else becomes read-only.
 
-        `values` maps host names to values. Returns None if it is empty.
+        `values` maps host names to values, as a parameter file has them. Returns None if it is empty.
         """
         most = most_common(list(values.values()))
         for host, value in values.items():
-            if value != most:
+            if value == most:
+                continue
+            if name in OVERRIDABLE:
+                self.override(host, name, value)
+            else:
                 evidence = f"{name} is {value}, and {most} on most hosts"
-                hint = "a rollout would change this host: if that is not intended, give all hosts the same value first"
+                hint = "the host is `read_only`; to let a rollout give it the common value, remove that key"
                 self.findings.append(Finding(host, "the parameter applies to all hosts", evidence, hint))
+                self.mark_read_only(host, evidence)
         return most
+
+    def override(self, host: str, name: str, value: object) -> None:
+        """Give a host its own value of a parameter."""
+        self.entry(host).setdefault("overrides", {})[name] = value
+
+    def mark_read_only(self, host: str, cause: str) -> None:
+        """Keep rollouts from changing a host. The first cause becomes the comment."""
+        entry = self.entry(host)
+        entry["read_only"] = True
+        self.notes.setdefault(("hosts", self.data["hosts"].index(entry), "read_only"), cause)
 
     def drop_ins(self, unit: str) -> list[str]:
         """Return the file names of a unit's drop-ins that no package installed, unless one is not in force yet."""

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from runbook.findings import Finding
-from runbook.operations.adopt.draft import ClusterHost, Draft, Section, needs_allow_even
+from runbook.operations.adopt.draft import ClusterHost, Draft, Section, most_common, needs_allow_even
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.survey import HostSurvey, host_port, number
 from runbook.services.zookeeper.config import ServerLine
@@ -24,7 +24,7 @@ def zookeeper(draft: Draft) -> Section:
     servers = {myid: server for survey in asked.values() for myid, server in survey.servers.items()}
     voters = _members(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
-    quorum_port, election_port = ports[0] if ports else (None, None)
+    quorum_port, election_port = most_common(ports) or (None, None)
     client_port = next((server.client_port for server in servers.values() if server.client_port), 2181)
 
     def setting(name: str, key: str, default: int) -> int | None:
@@ -33,7 +33,7 @@ def zookeeper(draft: Draft) -> Section:
         values = {host: configs[host].values.get(key, str(default)) for host in known}
         if key == "clientPort":
             values = {host: host_port(members[host].process, port) for host, port in values.items()}
-        return number(draft.common(f"zookeeper.{name}", values))
+        return draft.common(f"zookeeper.{name}", {host: number(text) for host, text in values.items()})
 
     paths = {host: _paths(member) for host, member in members.items()}
     on_host = [host for host in asked if not ((process := members[host].process) and process.container)]

@@ -6,16 +6,20 @@ Source: the defaults of Mesos 0.28 (`src/master/flags.cpp`, `src/slave/flags.cpp
 
 from __future__ import annotations
 
-from collections import Counter
+import operator
 from collections.abc import Mapping
+from functools import reduce
 
 from runbook.findings import Finding
-from runbook.operations.adopt.draft import Draft, Section, needs_allow_even
+from runbook.operations.adopt.draft import Draft, Section, most_common, needs_allow_even
 from runbook.operations.adopt.survey import DaemonSurvey, number, zookeeper_url
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.resources import Value, parse_attributes, parse_resources, show
 from runbook.services.mesos.slave_info import DEFAULT_PORT, DEFAULT_PORTS
+from runbook.site.ports import PortRanges
 from runbook.site.schema import MesosParameters
+
+_EXPRESSIBLE = {("cpus", "*"), ("mem", "*"), ("ports", "*")}
 
 
 def mesos(draft: Draft) -> Section:
@@ -46,7 +50,7 @@ def mesos(draft: Draft) -> Section:
 
 def _master(draft: Draft, masters: Mapping[str, DaemonSurvey]) -> Section:
     return {
-        "port": number(draft.common("mesos.master.port", _ports(masters, 5050))),
+        "port": draft.common("mesos.master.port", _ports(masters, 5050)),
         "work_dir": _directory(draft, "mesos.master.work_dir", masters),
         "log_dir": _directory(draft, "mesos.master.log_dir", masters),
         "allow_even": needs_allow_even(sum("mesos_master" in host.roles for host in draft.hosts)),
@@ -59,7 +63,7 @@ def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         return draft.common(f"mesos.slave.{name}", _flags(slaves, name, default))
 
     return {
-        "port": number(draft.common("mesos.slave.port", _ports(slaves, DEFAULT_PORT))),
+        "port": draft.common("mesos.slave.port", _ports(slaves, DEFAULT_PORT)),
         "work_dir": _directory(draft, "mesos.slave.work_dir", slaves, DEFAULT_WORK_DIR),
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
@@ -72,8 +76,8 @@ def _flags(daemons: Mapping[str, DaemonSurvey], name: str, default: str | None) 
     return {host: daemon.flag(name) or default for host, daemon in daemons.items()}
 
 
-def _ports(daemons: Mapping[str, DaemonSurvey], default: int) -> dict[str, str]:
-    return {host: daemon.port("port", default) for host, daemon in daemons.items()}
+def _ports(daemons: Mapping[str, DaemonSurvey], default: int) -> dict[str, int | None]:
+    return {host: number(daemon.port("port", default)) for host, daemon in daemons.items()}
 
 
 def _directory(draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], default: str | None = None) -> str | None:
@@ -83,8 +87,7 @@ def _directory(draft: Draft, name: str, daemons: Mapping[str, DaemonSurvey], def
 
 def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
     """Return the resources and attributes common to the slaves, and add the others to each host's entry."""
-    ports: dict[str, str] = {}
-    amounts: dict[str, dict[str, Value | None]] = {"cpus": {}, "mem": {}}
+    offers: dict[str, Mapping[tuple[str, str], Value]] = {}
     attributes: dict[str, dict[str, str]] = {}
     for host, daemon in slaves.items():
         try:
@@ -95,18 +98,19 @@ def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         except ValueError as error:
             draft.findings.append(Finding(host, "invalid resources or attributes", str(error), "correct the flag"))
             continue
-        ports[host] = str(offered.pop(("ports", "*"), DEFAULT_PORTS))
-        for name, values in amounts.items():
-            values[host] = offered.pop((name, "*"), None)
-        if offered:
-            evidence = ", ".join(f"{name}({role})" for name, role in offered)
-            hint = "the parameters cover only cpus, mem and ports of role *: a rollout would remove the others"
-            draft.findings.append(Finding(host, "resources without a parameter", evidence, hint))
-    shared: Section = {"ports": draft.common("mesos.slave.ports", ports)}
-    own: dict[str, Section] = {host: {} for host in ports}
-    for name, values in amounts.items():
+        offers[host] = offered
+    # The flag of a slave with roles or further resources stays as found, so its values are no model for the others.
+    plain = [host for host, offer in offers.items() if offer.keys() <= _EXPRESSIBLE] or list(offers)
+    ports = {host: str(_total(offer, "ports") or DEFAULT_PORTS) for host, offer in offers.items()}
+    shared: Section = {"ports": most_common([ports[host] for host in plain])}
+    for host, ranges in ports.items():
+        if ranges != shared["ports"]:
+            draft.override(host, "mesos.slave.ports", ranges)
+    own: dict[str, Section] = {host: {} for host in offers}
+    for name in ("cpus", "mem"):
+        values = {host: _total(offer, name) for host, offer in offers.items()}
         # `null` for a host means the shared value, so there is none if any slave leaves the amount to Mesos.
-        usual = None if None in values.values() or not values else Counter(values.values()).most_common(1)[0][0]
+        usual = None if None in values.values() else most_common([values[host] for host in plain])
         shared[name] = _plain(usual)
         for host, value in values.items():
             own[host] |= {} if value == usual else {name: _plain(value)}
@@ -119,6 +123,15 @@ def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         if offer:
             draft.entry(host)["slave"] = offer
     return shared
+
+
+def _total(offer: Mapping[tuple[str, str], Value], name: str) -> Value | None:
+    """Return the sum of a resource over all roles; None if the slave leaves it to Mesos."""
+    values = [value for (resource, _), value in offer.items() if resource == name]
+    if ranges := [value for value in values if isinstance(value, PortRanges)]:
+        return reduce(operator.or_, ranges)
+    amounts = [value for value in values if isinstance(value, float)]
+    return round(sum(amounts), 3) if amounts else None  # Mesos counts in thousandths
 
 
 def _plain(value: Value | None) -> Value | int | None:

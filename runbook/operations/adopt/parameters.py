@@ -1,6 +1,6 @@
 """The parameters of a cluster, from what its hosts reported.
 
-A parameter for all hosts gets the most common value; other values become findings. Source of Marathon's defaults:
+A parameter for all hosts gets the most common value; other values become overrides. Source of Marathon's defaults:
 'Command Line Flags' of Marathon 1.1.
 """
 
@@ -42,7 +42,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     hosts = [{"name": host.name, "address": host.address, "roles": list(host.roles)} for host in draft.hosts]
     if found and not hosts:
         hosts = [{"name": found[0].name, "address": found[0].address, "roles": ["docker"]}]
-        draft.notes["hosts", "roles"] = "only a placeholder: each host needs a role, and the table has the real ones"
+        draft.notes["hosts", 0, "roles"] = "only a placeholder: each host needs a role, and the table has the real ones"
     draft.data = {"name": name, "ssh": access.parameters, "hosts": hosts}
     draft.data["zookeeper"] = zookeeper(draft)
     draft.data["mesos"] = mesos(draft)
@@ -101,7 +101,7 @@ def _syslog(draft: Draft) -> Section:
     rules = {host: next(iter(survey.rules.items())) for host, survey in draft.having().items() if survey.rules}
     if not rules:
         return {}
-    path = draft.common("syslog.config", {host: path for host, (path, _) in rules.items()})
+    path = most_common([path for path, _ in rules.values()])
     text = next(text for own, text in rules.values() if own == path)
     programs = re.findall(r"(?m)^[^#\n]*programname\s*==\s*['\"]([^'\"]+)", text)
     directory = re.search(r"file=\"(/[^\"]+)/[^/\"]+\"", text)
@@ -112,9 +112,9 @@ def _syslog(draft: Draft) -> Section:
 def _marathon(draft: Draft) -> Section:
     daemons = draft.daemons("marathon")
     version = draft.version("marathon.version", "marathon")
-    ports = {host: daemon.port("http_port", PORT) for host, daemon in daemons.items()}
+    ports = {host: number(daemon.port("http_port", PORT)) for host, daemon in daemons.items()}
     libprocess = {host: daemon.variable("LIBPROCESS_PORT") for host, daemon in daemons.items() if daemon.flags}
-    port = draft.common("marathon.libprocess_port", libprocess)
+    port = draft.common("marathon.libprocess_port", {host: number(text) or None for host, text in libprocess.items()})
     # From 1.5 on, a rollout would otherwise make the tasks run as root.
     keeps_user = version_numbers(version or "") >= (1, 5) and any(
         daemon.flag("mesos_user") != "root" for daemon in daemons.values()
@@ -122,9 +122,9 @@ def _marathon(draft: Draft) -> Section:
     draft.notes[()] = _rpm_note(draft.having("marathon"), version)
     return {
         "version": version,
-        "http_port": number(draft.common("marathon.http_port", ports)),
+        "http_port": draft.common("marathon.http_port", ports),
         "zk_path": marathon_path(list(daemons.values())),
-        "libprocess_port": number(port) or None,
+        "libprocess_port": port,
         "allowed_flags": ["mesos_user"] if keeps_user else [],
         "allowed_drop_ins": draft.drop_ins("marathon"),
     }
@@ -157,11 +157,11 @@ def _docker(draft: Draft) -> Section:
 
 def _docker_for_slaves(draft: Draft) -> None:
     """Give the role docker to slaves that are configured for Docker tasks, as the parameters require."""
-    default = SiteParameters.model_construct().mesos.slave.containerizers
-    if not runs_docker(_value(draft.data, "mesos.slave.containerizers") or default):
-        return
     for entry, host in zip(draft.data["hosts"], draft.hosts, strict=False):
-        if "mesos_slave" in entry["roles"] and "docker" not in entry["roles"]:
+        needs_docker = "mesos_slave" in entry["roles"] and runs_docker(
+            _value_on(draft, entry, "mesos.slave.containerizers")
+        )
+        if needs_docker and "docker" not in entry["roles"]:
             entry["roles"].append("docker")
             if host.daemon("docker").problem or not host.daemon("mesos_slave").is_known:
                 continue
@@ -199,27 +199,50 @@ def _images(draft: Draft, images: Mapping[str, str]) -> Section:
 def _ports(draft: Draft) -> None:
     """Remove the services' ports from the slaves' port ranges, and extend `open_ports` to all ports in use."""
     defaults = SiteParameters.model_construct()
-    used, public = set(), set()
-    for role in {role for host in draft.hosts for role in host.roles}:
-        for field in ROLES[role].ports:
-            if port := _value(draft.data, field) or defaults.value(field):
-                used.add(port)
-                public |= {port} if field == ROLES[role].public_port else set()
-    slaves = [host.name for host in draft.hosts if "mesos_slave" in host.roles]
-    found = _value(draft.data, "mesos.slave.ports")
-    offered = PortRanges.of_mesos(found) if found else defaults.mesos.slave.ports
-    if slaves and (taken := sorted(used.intersection(offered))):
-        offered -= PortRanges.of(taken)
-        draft.data["mesos"]["slave"]["ports"] = str(offered)
-        evidence = f"{', '.join(map(str, taken))}: Mesos offers ports to tasks without checking whether they are free"
-        hint = f"let chapter 3 change the ports of the slaves to {offered}"
-        draft.findings.append(Finding(", ".join(slaves), "3.3: slaves offer the ports of services", evidence, hint))
-    if closed := (PortRanges.of(public) | offered) - defaults.open_ports:
+    public = PortRanges.of(())
+    clashes: dict[tuple[str, str], list[str]] = {}
+    for entry in draft.data["hosts"]:
+        roles = [ROLES[role] for role in entry["roles"]]
+        public |= PortRanges.of(_value_on(draft, entry, role.public_port) for role in roles if role.public_port)
+        if "mesos_slave" not in entry["roles"]:
+            continue
+        ranges = PortRanges.of_mesos(str(_value_on(draft, entry, "mesos.slave.ports")))
+        used = (_value_on(draft, entry, field) for role in roles for field in role.ports)
+        if taken := sorted(port for port in used if port and port in ranges):
+            ranges -= PortRanges.of(taken)
+            clashes.setdefault((", ".join(map(str, taken)), str(ranges)), []).append(entry["name"])
+        public |= ranges
+    for (ports, rest), names in clashes.items():
+        for name in names:
+            draft.override(name, "mesos.slave.ports", rest)
+        evidence = f"{ports}: Mesos offers ports to tasks without checking whether they are free"
+        hint = f"let chapter 3 change the ports of the slaves to {rest}"
+        draft.findings.append(Finding(", ".join(names), "3.3: slaves offer the ports of services", evidence, hint))
+    _share_ports(draft)
+    if closed := public - defaults.open_ports:
         draft.data["open_ports"] = str(defaults.open_ports | closed)
         draft.notes[("open_ports",)] = "all ports in use: compare them with the firewall"
         evidence = f"{closed}; the document opens {defaults.open_ports} only"
         hint = "make sure that the firewall opens them, or change them"
         draft.findings.append(Finding("", "2.2.5, 3.3: other ports in use", evidence, hint, Severity.WARNING))
+
+
+def _share_ports(draft: Draft) -> None:
+    """If each slave overrides `mesos.slave.ports`, make the most common value that of the site."""
+    name = "mesos.slave.ports"
+    slaves = [entry for entry in draft.data["hosts"] if "mesos_slave" in entry["roles"]]
+    if slaves and all(name in entry.get("overrides", ()) for entry in slaves):
+        own = {entry["name"]: entry["overrides"].pop(name) for entry in slaves}
+        draft.data["mesos"]["slave"]["ports"] = draft.common(name, own)
+        for entry in slaves:
+            if not entry["overrides"]:
+                del entry["overrides"]
+
+
+def _value_on(draft: Draft, entry: Section, field: str) -> Any:
+    """Return a value as the host of an entry has it: its override, or that of the site, or the default."""
+    own = entry.get("overrides", {}).get(field, _value(draft.data, field))
+    return own or SiteParameters.model_construct().value(field)
 
 
 def _value(data: Section, field: str) -> Any:

@@ -16,6 +16,7 @@ from typing import Any
 from pydantic import BaseModel
 from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedMap, CommentedSeq
+from ruamel.yaml.representer import RoundTripRepresenter
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from runbook.operations.adopt.draft import Location, Section
@@ -59,8 +60,18 @@ def files(data: Section, notes: Mapping[Location, str], path: Path) -> dict[Path
     return {apps_path: json.dumps(apps, ensure_ascii=False, indent=2) + "\n", path: text(rest, notes)}
 
 
+class _NullRepresenter(RoundTripRepresenter):
+    """Writes None as `null`: where null has a meaning, a key without a value is refused."""
+
+
+_NullRepresenter.add_representer(
+    type(None), lambda writer, _: writer.represent_scalar("tag:yaml.org,2002:null", "null")
+)
+
+
 def _dumped(section: CommentedMap) -> str:
     yaml, stream = YAML(), StringIO()
+    yaml.Representer = _NullRepresenter
     yaml.width = 4096
     yaml.indent(mapping=2, sequence=4, offset=2)
     yaml.dump(section, stream)
@@ -74,7 +85,7 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
     if isinstance(value, str) and lookalike(value):
         return DoubleQuotedScalarString(value)  # without quotes, the reader takes some for mistyped punctuation
     if isinstance(value, list | tuple):
-        items = CommentedSeq(_commented(item, None, place, notes) for item in value)
+        items = CommentedSeq(_commented(item, None, (*place, index), notes) for index, item in enumerate(value))
         if not any(isinstance(item, Mapping) for item in value):
             items.fa.set_flow_style()
         return items

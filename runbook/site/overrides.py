@@ -1,0 +1,117 @@
+"""`hosts[].overrides`: the parameters that may have another value on one host. `Site.on` applies them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+from typing import Any, TypeVar
+
+from pydantic import BaseModel, TypeAdapter, ValidationError
+
+from runbook.site.declared import DECLARED_IN
+from runbook.site.errors import did_you_mean, record_errors
+from runbook.site.roles import Role
+from runbook.site.schema import HostParameters, SiteParameters
+from runbook.site.source import Location, ParameterFile
+
+Model = TypeVar("Model", bound=BaseModel)
+
+OVERRIDABLE: Mapping[str, tuple[Role, ...]] = {
+    "zookeeper.version": ("zookeeper",),
+    "zookeeper.home": ("zookeeper",),
+    "zookeeper.conf_dir": ("zookeeper",),
+    "zookeeper.data_dir": ("zookeeper",),
+    "zookeeper.log_dir": ("zookeeper",),
+    "zookeeper.pid_dir": ("zookeeper",),
+    "zookeeper.tick_time": ("zookeeper",),
+    "zookeeper.init_limit": ("zookeeper",),
+    "zookeeper.sync_limit": ("zookeeper",),
+    "mesos.version": ("mesos_master", "mesos_slave"),
+    "mesos.cluster": ("mesos_master",),
+    "mesos.master.port": ("mesos_master",),
+    "mesos.master.work_dir": ("mesos_master",),
+    "mesos.master.log_dir": ("mesos_master", "mesos_slave"),  # slaves log there too
+    "mesos.slave.port": ("mesos_slave",),
+    "mesos.slave.work_dir": ("mesos_slave",),
+    "mesos.slave.containerizers": ("mesos_slave",),
+    "mesos.slave.executor_registration_timeout": ("mesos_slave",),
+    "mesos.slave.ports": ("mesos_slave",),
+    "marathon.version": ("marathon",),
+    "marathon.http_port": ("marathon",),
+    "marathon.libprocess_port": ("marathon",),
+    "docker.package": ("docker",),
+    "docker.version": ("docker",),
+}
+"""The parameters that a host may override, and the roles that use each. Code reads them from `site.on(host)`."""
+
+
+def uses(host: HostParameters, name: str) -> bool:
+    """Return whether a host has a role that uses a parameter of `OVERRIDABLE`."""
+    return any(role in host.roles for role in OVERRIDABLE[name])
+
+
+def checked(host: HostParameters, location: Location, file: ParameterFile) -> HostParameters:
+    """Return the host at a location with only its valid overrides. The others become problems of the file."""
+    if not host.overrides:
+        return host
+    valid = {}
+    for name, value in host.overrides.items():
+        place = (*location, "overrides", name)
+        if file.is_refused(place):
+            continue
+        if name not in OVERRIDABLE:
+            file.refuse(place, "not a parameter that a host can override", _hint(name))
+        elif not uses(host, name):
+            message = f"no effect, because {host.name} does not have the role {' or '.join(OVERRIDABLE[name])}"
+            file.refuse(place, message, "add the role, or remove the override")
+        elif place in file.omitted:
+            file.refuse(place, "the key has no value", "write a value, or remove the key")
+        else:
+            try:
+                _adapter(name).validate_python(value)
+                valid[name] = value
+            except ValidationError as error:
+                record_errors(error, file, within=place)
+    return host.model_copy(update={"overrides": valid})
+
+
+def values_of(host: HostParameters) -> dict[str, Any]:
+    """Return the overrides of a checked host, each in the type of its parameter."""
+    return {name: _adapter(name).validate_python(value) for name, value in host.overrides.items()}
+
+
+def with_value(section: Model, name: str, value: Any) -> Model:
+    """Return a copy of a section in which the field with a dotted name has another value."""
+    first, _, rest = name.partition(".")
+    if rest:
+        value = with_value(getattr(section, first), rest, value)
+    return section.model_copy(update={first: value})
+
+
+def _hint(name: str) -> str:
+    if below := [known for known in OVERRIDABLE if known.startswith(f"{name}.")]:
+        return f"write the whole name with dots, such as `{below[-1]}: …`"
+    if name.removeprefix("mesos.") in _IN_HOST:
+        return f"set `{name.removeprefix('mesos.')}` of the host instead"
+    if _annotation(name) is not None:
+        return f"set {name} for the whole site; if this host must keep another value, give it `read_only: true`"
+    return did_you_mean(name, OVERRIDABLE) or f"known: {', '.join(OVERRIDABLE)}"
+
+
+_IN_HOST = {"slave.cpus", "slave.mem", "slave.attributes", *(of_host for _, of_host in DECLARED_IN.values())}
+
+
+def _annotation(name: str) -> Any:
+    """Return the type of a parameter with its constraints; None if there is no such parameter."""
+    kind: Any = SiteParameters
+    for part in name.split("."):
+        field = getattr(kind, "model_fields", {}).get(part)
+        if field is None:
+            return None
+        kind = field.rebuild_annotation()
+    return kind
+
+
+@cache
+def _adapter(name: str) -> TypeAdapter[Any]:
+    return TypeAdapter(_annotation(name))
