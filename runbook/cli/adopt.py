@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import os
+import shlex
+import sys
 from pathlib import Path
 
 import click
 from click.core import ParameterSource
 
 from runbook.cli.common import FILE, json_option, print_json, print_table, ssh_config_option
+from runbook.cli.path_types import STORE
 from runbook.errors import RunbookError
+from runbook.wording import first
 
 
 @click.command()
@@ -32,6 +36,15 @@ from runbook.errors import RunbookError
     show_default=True,
     help="The parameter file to write. Its name is the name of the cluster.",
 )
+@click.option(
+    "--copy-secrets",
+    is_flag=True,
+    help="Copy the secrets into NAME.secrets beside the file: from the cluster, else their variables, else a prompt.",
+)
+@click.option(
+    "--backups", type=STORE, help="Set up encrypted backups to this directory, with a new key in NAME.secrets."
+)
+@click.option("--notify", metavar="COMMAND", help="The notification of the cluster: mailto:ADDRESS, or a command.")
 @json_option
 @click.pass_context
 def adopt(
@@ -46,6 +59,9 @@ def adopt(
     output: Path,
     ssh_config: Path | None,
     as_json: bool,
+    copy_secrets: bool = False,
+    backups: Path | None = None,
+    notify: str | None = None,
 ) -> None:
     """Write the parameter file of an existing cluster.
 
@@ -57,35 +73,41 @@ def adopt(
     """
     from runbook.operations.adopt import Access
     from runbook.operations.adopt import adopt as read
+    from runbook.operations.adopt.nightly import NightlyOptions
     from runbook.secrets import redact_data
+    from runbook.workspace import private
 
-    if output.exists():
+    if os.path.lexists(output):
         raise RunbookError(f"{output}: the file exists", "choose another --to")
+    if not (os.path.isdir(output.parent) and os.access(output.parent, os.W_OK | os.X_OK)):
+        message = f"{output}: cannot be written: {output.parent} is not a directory in which you can write"
+        raise RunbookError(message, "change to your working directory, or choose another --to")
     access, addresses = Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), list(hosts)
     if ssh_config is not None:
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
         access, addresses = access.configured(ssh_config, hosts, left_out)
-    adoption = read(addresses, access, output)
-    _write(adoption.files)
+    adoption = read(addresses, access, output, NightlyOptions(backups, notify, copy_secrets, _ask_secret))
+    private.create_files(adoption.files, adoption.private_files)
     command = f"runbook verify {output}" if adoption.services.can_verify else f"runbook status {output}"
+    if backups and adoption.complete:
+        command = f"runbook init . --timers {shlex.quote(str(output))} --install"
+        if notify:
+            command += " --test-alarm"
     if as_json:
         print_json(redact_data({**adoption.as_data(), "next": command}))
     else:
         print_table(adoption.services.table)
         print_table(adoption.findings)
+        if names := [path.name for path in adoption.private_files]:
+            click.echo(f"{private.directory_of(output)}: only you can read, and git ignores: {first(names, 5)}")
+        if key_file := adoption.site.backups.identity:
+            click.echo(f"keep a copy of {key_file} away from this machine: no backup can be read without it")
         click.echo(f"{output}: {len(adoption.site.hosts)} hosts; next: {command}")
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)
 
 
-def _write(files: Mapping[Path, str]) -> None:
-    """Create all files or none. Raises RunbookError, also if one exists."""
-    created: list[Path] = []
-    for path, text in files.items():
-        try:
-            with path.open("x", encoding="utf-8") as file:
-                created.append(path)
-                file.write(text)
-        except OSError as error:
-            for partial in created:
-                partial.unlink()
-            raise RunbookError(f"{path}: cannot be written: {error.strerror}", "choose another --to") from error
+def _ask_secret(parameter: str) -> str:
+    if not sys.stdin.isatty():
+        return ""
+    question = f"Secret for {parameter} (hidden; Enter skips it)"
+    return str(click.prompt(question, default="", show_default=False, hide_input=True, err=True))

@@ -28,9 +28,11 @@ from runbook.errors import BackupError, ParameterError
 from runbook.records import notification, record
 from runbook.site import Site
 from runbook.stdio import print_note
-from runbook.workspace.timers import saved_command
+from runbook.workspace.timers import alarm_request, saved_command
 
 _RUNBOOK = (sys.executable, "-P", "-c", "from runbook.cli import main; main(prog_name='runbook')")
+_BACKUP = ("runbook", "backup", "make")
+_TEST_ALARM = "test alarm, as requested with --test-alarm: failures of the timers are reported like this"
 _LINES = 10
 """How many of the command's last lines a notification gets."""
 
@@ -50,6 +52,12 @@ def unattended(site: Path, command: Sequence[str], expect_backup: bool) -> None:
     status, reason = _run(command)
     if reason:
         _report(site, reason)
+    # Last, so that the unit ends as soon after it as after a real alarm.
+    if tuple(command[:3]) == _BACKUP and alarm_request(Path(), site).exists():
+        if _report(site, _TEST_ALARM):
+            alarm_request(Path(), site).unlink()
+        else:
+            status = status or 1
     sys.exit(status or int(is_missed))
 
 
@@ -117,7 +125,8 @@ def _is_closed_record(line: str) -> bool:
     return bool(line) and os.path.isdir(line) and record.is_closed(Path(line))
 
 
-def _report(site_file: Path, reason: str) -> None:
+def _report(site_file: Path, reason: str) -> bool:
+    """Print a failure, and send it. Return False if the notification failed."""
     print_note(reason.partition("\n")[0])
     try:
         site = Site.load(site_file)
@@ -126,7 +135,11 @@ def _report(site_file: Path, reason: str) -> None:
         name, command = site_file.stem, None
         with suppress(OSError):  # then the operator's settings have the command, if any
             command = saved_command(Path(), site_file).read_text(encoding="utf-8")
-    notification.send_failure(name, reason, print_note, command)
+    problems: list[str] = []
+    notification.send_failure(name, reason, problems.append, command)
+    for problem in problems:
+        print_note(problem)
+    return not problems
 
 
 if __name__ == "__main__":

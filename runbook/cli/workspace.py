@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 import sys
+from collections.abc import Set
 from pathlib import Path
 
 import click
@@ -68,6 +69,10 @@ def open(
     type=FILE,
     help="Only write systemd timers for SITE to DIRECTORY/timers: backup, proof, prune and the daily check.",
 )
+@click.option(
+    "--install", is_flag=True, help="With --timers: also copy them to /etc/systemd/system and start them, with sudo."
+)
+@click.option("--test-alarm", is_flag=True, help="With --timers: end the next run of the backup's unit with an alarm.")
 def init(
     directory: Path,
     name: str | None,
@@ -77,29 +82,44 @@ def init(
     upgrade: bool,
     ssh_config: Path | None,
     timers: Path | None = None,
+    install: bool = False,
+    test_alarm: bool = False,
 ) -> None:
     """Create a working directory: notebooks, parameters and a place for records.
 
-    In a terminal, prompts for the hosts and their login if --hosts is missing.
+    In a terminal, prompts for the hosts and their login if --hosts is missing. Without hosts it writes no parameter
+    file: `runbook adopt` does that for a cluster that exists.
     """
     from runbook.site.ssh_config import read_config
     from runbook.workspace import layout
 
     if timers is not None:
-        _write_timers(directory, timers)
+        _write_timers(directory, timers, install, test_alarm)
         return
+    if flags := _given({"install", "test_alarm"}):
+        raise click.UsageError(f"add --timers SITE, or remove {flags}")
     if upgrade:
+        layout.require_existing(directory)
         for note in layout.upgrade(directory):
             click.echo(note)
         click.echo(f"{directory}: the notebooks are up to date")
         return
 
-    interactive = sys.stdin.isatty()
-    if not hosts and not interactive:
-        raise click.UsageError("name the hosts with --hosts")
-    name = name or re.sub(r"[^a-z0-9]+", "-", directory.absolute().name.lower()).strip("-") or "mine"
+    layout.require_new(directory)
+    is_prompted = not hosts and sys.stdin.isatty()
+    if is_prompted:
+        question = "Addresses of new hosts, separated by blanks (Enter: adopt an existing cluster later)"
+        hosts = tuple(click.prompt(question, default="", show_default=False).split())
     if not hosts:
-        hosts = tuple(click.prompt("Addresses of the hosts, separated by blanks").split())
+        if flags := _given({"name", "user", "known_hosts", "ssh_config"}):
+            raise click.UsageError(f"name the hosts with --hosts, or remove {flags}")
+        for note in layout.upgrade(directory):
+            click.echo(note)
+        click.echo(f"{directory}: created")
+        click.echo(f"next: cd {shlex.quote(str(directory))} && runbook adopt HOST --to parameters/mine.yml")
+        return
+    name = name or re.sub(r"[^a-z0-9]+", "-", directory.absolute().name.lower()).strip("-") or "mine"
+    if is_prompted:
         if not (user or (ssh_config and read_config(ssh_config).user_of(hosts))):
             user = click.prompt("User for SSH", default="root")
         known_hosts = known_hosts or click.prompt("File with the hosts' keys", default=KNOWN_HOSTS)
@@ -109,13 +129,28 @@ def init(
     click.echo(f"next: cd {shlex.quote(str(directory))} && runbook check {path.relative_to(directory)}")
 
 
-def _write_timers(directory: Path, site: Path) -> None:
-    from runbook.workspace import timers
-
+def _given(names: Set[str]) -> str:
+    """Return the flags of those of these options that are on the command line."""
     ctx = click.get_current_context()
-    others = given_options(ctx, ctx.params.keys() - {"directory", "timers"})
-    if flags := [flag_of(option) for option in ctx.command.params if option.name in others]:
-        raise click.UsageError(f"--timers takes all from SITE: remove {', '.join(flags)}")
-    for line in timers.write(directory, site):
+    given = given_options(ctx, names)
+    return ", ".join(flag_of(option) for option in ctx.command.params if option.name in given)
+
+
+def _write_timers(directory: Path, site_file: Path, install: bool, test_alarm: bool) -> None:
+    from runbook.site import Site
+    from runbook.workspace import installing, timers
+
+    if flags := _given(click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}):
+        raise click.UsageError(f"--timers takes all from SITE: remove {flags}")
+    if install:
+        installing.require_systemd()
+    for line in timers.write(directory, site_file, test_alarm=test_alarm):
         click.echo(line)
-    click.echo("next: copy these units to /etc/systemd/system, and enable and start the timers")
+    if test_alarm:
+        click.echo("the next run of the backup's unit ends with a test alarm")
+    if not install:
+        click.echo("next: add --install, or copy these units to /etc/systemd/system, and enable and start the timers")
+        return
+    site = Site.load(site_file)
+    installing.install(timers.unit_files(directory, site), click.echo)
+    click.echo(f"the timers are active; next: sudo systemctl start {' '.join(timers.first_units(site))}")

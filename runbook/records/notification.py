@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
+import shutil
 import signal
 import subprocess
 import tempfile
@@ -24,6 +26,25 @@ VARIABLE = "RUNBOOK_NOTIFY"
 """Environment variable with a command, as for `--notify`, which takes precedence."""
 DEADLINE = 30.0
 """Seconds after which the command is ended."""
+MAILTO = "mailto:"
+"""Begins a list of addresses, with commas between them, in place of a command."""
+SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+"""The PATH of a unit (systemd.exec(5)). `sendmail` is looked up here too, since many users' PATH lacks it."""
+_ADDRESS = re.compile(r"\w[\w.+=-]*(@\w[\w.-]*)?", re.ASCII)
+_UNEVENTFUL = (Outcome.OK, Outcome.CHANGED, Outcome.WOULD_CHANGE)
+
+
+def words_of(command: str) -> list[str]:
+    """Return the program of a notification, and its arguments. Raises ValueError if it is malformed."""
+    if not command.startswith(MAILTO):
+        if words := shlex.split(command):
+            return words
+        raise ValueError("the command is empty")
+    addresses = command.removeprefix(MAILTO).split(",")
+    if not all(map(_ADDRESS.fullmatch, addresses)):
+        raise ValueError(f"expected addresses after {MAILTO}, with only commas between them")
+    # -odi delivers in the foreground: systemd kills what is left when a unit ends.
+    return [shutil.which("sendmail", path=SYSTEM_PATH) or "/usr/sbin/sendmail", "-i", "-odi", *addresses]
 
 
 def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: str | None = None) -> None:
@@ -35,8 +56,8 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
 
     try:
         command = settings.environment().get(VARIABLE) or of_site or settings.load().notify
-        problem = _run([*shlex.split(command), str(directory.absolute()), outcome]) if command else None
-    except (ParameterError, OSError, ValueError) as error:  # ValueError: a quote that is not closed
+        problem = _deliver(command, directory.absolute(), outcome) if command else None
+    except (ParameterError, OSError, ValueError) as error:
         problem = str(error)
     if problem:
         note(f"{directory.name}: the notification failed: {problem}")
@@ -56,6 +77,30 @@ def send_failure(site: str, reason: str, note: Callable[[str], None], of_site: s
         send(Path(directory), Outcome.FAILED, note, of_site)
 
 
+def _deliver(command: str, directory: Path, outcome: str) -> str | None:
+    """Run a command, or mail an outcome that needs attention. Return what went wrong."""
+    words = words_of(command)
+    if not command.startswith(MAILTO):
+        return _run([*words, str(directory), outcome])
+    if outcome in _UNEVENTFUL:
+        return None
+    return _run(words, _mail(command.removeprefix(MAILTO), directory, outcome))
+
+
+def _mail(addresses: str, directory: Path, outcome: str) -> bytes:
+    from email.message import EmailMessage
+
+    summary = json.loads((directory / "record.json").read_bytes())
+    lines = [f"{name}: {summary[name]}" for name in ("mode", "operator", "started", "stopped") if summary.get(name)]
+    if summary.get("record"):
+        lines.append(f"details: runbook record show {shlex.quote(str(directory))}")
+    message = EmailMessage()
+    message["To"] = addresses
+    message["Subject"] = f"runbook: {summary.get('site')}: {outcome}"
+    message.set_content("\n".join(lines), cte="8bit")
+    return message.as_bytes()
+
+
 def _scratch() -> str | None:
     """Return the directory for temporary files. It is in memory where possible: the news may be a full disk."""
     if os.access("/dev/shm", os.W_OK):
@@ -63,14 +108,15 @@ def _scratch() -> str | None:
     return None
 
 
-def _run(command: list[str]) -> str | None:
+def _run(command: list[str], stdin: bytes = b"") -> str | None:
     """Run a command for up to `DEADLINE` seconds, and return what went wrong."""
     with tempfile.TemporaryFile(dir=_scratch()) as output:  # a pipe would wait for processes that are left behind
         process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
+            command, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
         )
         try:
-            status = process.wait(DEADLINE)
+            process.communicate(stdin, DEADLINE)
+            status = process.returncode
         except subprocess.TimeoutExpired:
             return f"{command[0]} was ended after {DEADLINE:.0f} s"
         finally:

@@ -157,7 +157,7 @@ class Site(SiteParameters):
         """The parameter file."""
         return self._file.path
 
-    def problem(self, field: str, message: str, hint: str) -> Problem:
+    def problem(self, field: Location | str, message: str, hint: str) -> Problem:
         """Return a problem with a field of the parameter file, at its line."""
         return self._file.problem(field, message, hint)
 

@@ -56,11 +56,22 @@ class Store(StoreDirectory):
                 root.mkdir(parents=True, exist_ok=True)
                 for path in missing:
                     files.sync_directory(path.parent)
-                if not all(name.startswith(files.TEMPORARY) or is_stray(name) for name in os.listdir(root)):
-                    raise BackupError(f"{root}: has other files than backups", "name a new or an empty directory")
+                _require_empty(root)
                 root.chmod(0o700)
                 _mark(root)
         return cls.open(root)
+
+    @classmethod
+    def require_usable(cls, root: Path) -> None:
+        """Raise BackupError unless this user can write backups to `root`, which need not exist. Creates nothing."""
+        nearest = next(path for path in (root, *root.absolute().parents) if os.path.lexists(path))
+        if not (os.path.isdir(nearest) and os.access(nearest, os.R_OK | os.W_OK | os.X_OK)):
+            hint = "name another directory for the backups, or let root create it for you"
+            raise BackupError(f"{nearest}: not a directory in which you can write", hint)
+        if (root / MARKER).exists():
+            cls.open(root)
+        elif root.exists():
+            _require_empty(root)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -152,6 +163,11 @@ class Store(StoreDirectory):
         """
         with self.locked():
             return removal.remove(self, names, losing or {})
+
+
+def _require_empty(root: Path) -> None:
+    if not all(name.startswith(files.TEMPORARY) or is_stray(name) for name in os.listdir(root)):
+        raise BackupError(f"{root}: has other files than backups", "name a new or an empty directory")
 
 
 def _mark(root: Path) -> None:

@@ -4,7 +4,8 @@
 - `copies`: working copies of the notebooks, with the parameters of the site. The originals are never changed.
 - `server`: JupyterLab on the directory of a record; `settings`: its configuration.
 - `layout`: the files of a new working directory, from those in `files/`, and their upgrade.
-- `timers`: systemd's units for the nightly backups and the daily check.
+- `timers`: systemd's units for the nightly backups and the daily check; `installing`: their installation.
+- `private`: the directory with a site's secrets and its backup key.
 - `scaffold`: the start of a user's own chapter or operation (`runbook new`), from `templates/`.
 """
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import json
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -28,7 +29,7 @@ FILES = Path(__file__).parent / "files"
 EXAMPLE = "parameters/example.yml"
 ONCE = "README.md"
 """Written only if it is missing, like `.gitignore`: both belong to the user."""
-GITIGNORE = "/outputs/*\n!/outputs/README.md\n/timers/\n.ipynb_checkpoints/\n__pycache__/\n"
+GITIGNORE = "/outputs/*\n!/outputs/README.md\n/timers/\n*.secrets/\n.ipynb_checkpoints/\n__pycache__/\n"
 MEMBERS = 3
 """The number of hosts with ZooKeeper, a master and Marathon, as in the document. Further hosts are only slaves."""
 
@@ -47,8 +48,7 @@ def create(
     None leaves `user` and `known_hosts` to it. Raises, before anything is written, ParameterError for refused values,
     and RunbookError if the directory is already initialized.
     """
-    if (directory / MANIFEST).exists():
-        raise RunbookError(f"{directory}: already initialized", f"run: runbook init --upgrade {directory}")
+    require_new(directory)
     path = directory / "parameters" / f"{name}.yml"
     text = parameters(name, hosts, user, known_hosts, config)
     try:
@@ -61,6 +61,20 @@ def create(
     upgrade(directory)
     path.write_text(text, encoding="utf-8")
     return path
+
+
+def require_new(directory: Path) -> None:
+    """Raise RunbookError if a directory is already initialized."""
+    if (directory / MANIFEST).exists():
+        hint = f"run: runbook init --upgrade {shlex.quote(str(directory))}"
+        raise RunbookError(f"{directory}: already initialized", hint)
+
+
+def require_existing(directory: Path) -> None:
+    """Raise RunbookError if a directory has nothing of a working directory."""
+    if not any((directory / name).exists() for name in (MANIFEST, "notebooks", "parameters")):
+        hint = f"correct the path; to create one there, run: runbook init {shlex.quote(str(directory))}"
+        raise RunbookError(f"{directory}: not a working directory", hint)
 
 
 def upgrade(directory: Path) -> list[str]:

@@ -1,4 +1,4 @@
-"""`runbook init --timers`: systemd's units that back up, prove, prune and check a site. Nothing is installed.
+"""`runbook init --timers`: systemd's units that back up, prove, prune and check a site.
 
 They use only directives of systemd 219 (src/core/load-fragment-gperf.gperf.m4), which CentOS 7 has.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import pwd
 import re
+import shutil
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from runbook import secrets, settings
 from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
-from runbook.records import files
+from runbook.records import files, notification
 from runbook.site import Site
 from runbook.store import Identities, Recipients
 from runbook.store.directory import StoreDirectory
@@ -78,15 +79,17 @@ WantedBy=timers.target
 """
 
 
-def write(directory: Path, site_file: Path) -> list[str]:
+def write(directory: Path, site_file: Path, *, test_alarm: bool = False) -> list[str]:
     """Write the units of a site to `DIRECTORY` of a working directory, and return a line for each timer and warning.
 
-    Raises, before anything is written, ParameterError if `backups` does not suffice, and RunbookError.
+    With `test_alarm`, the next run of the backup's unit ends with one.
+    Raises, before anything is written, ParameterError if `backups` or `notify` does not suffice, and RunbookError.
     """
     if not (directory / "notebooks").is_dir():
         raise RunbookError(f"{directory}: not a working directory", "name the one that `runbook init` has created")
     site = Site.load(site_file)
     _require_backups(site)
+    _require_notify(site, directory, test_alarm)
     values = {
         "name": site.name,
         "user": pwd.getpwuid(os.geteuid()).pw_name,
@@ -96,6 +99,8 @@ def write(directory: Path, site_file: Path) -> list[str]:
     }
     left_out = _left_out(site)
     contents = {saved_command(directory, site_file): (site.notify or "").encode()}
+    if test_alarm:
+        contents[alarm_request(directory, site_file)] = b""
     lines, after = [], ["network-online.target"]
     for job in JOBS:
         unit = _unit(site, job)
@@ -136,6 +141,58 @@ def saved_command(directory: Path, site_file: Path) -> Path:
     It is hidden, so that `timers/*` names only units.
     """
     return directory / DIRECTORY / f".{site_file.name}.notify"
+
+
+def alarm_request(directory: Path, site_file: Path) -> Path:
+    """Return the file that makes the backup's unit send a test alarm, until that has succeeded."""
+    return directory / DIRECTORY / f".{site_file.name}.test-alarm"
+
+
+def unit_files(directory: Path, site: Site) -> list[Path]:
+    """Return the paths of all units that a site can have."""
+    return [directory / DIRECTORY / f"{_unit(site, job)}.{kind}" for job in JOBS for kind in ("service", "timer")]
+
+
+def first_units(site: Site) -> list[str]:
+    """Return the services that make a backup now, and prove it if they can."""
+    return [_unit(site, job) for job in JOBS if job.name in {"backup", "proof"} - _left_out(site).keys()]
+
+
+def objection_to_notify(command: str, directory: Path) -> tuple[str, str] | None:
+    """Return why a unit in this working directory cannot run a notification, and a hint; None if it can."""
+    try:
+        program = notification.words_of(command)[0]
+    except ValueError as error:
+        return str(error), "write mailto:ADDRESS, or the absolute path of a program with its arguments"
+    sought = program
+    if "/" in program:
+        sought = os.path.abspath(directory / program)
+    if shutil.which(sought, path=notification.SYSTEM_PATH):
+        return None
+    hint = "name an executable file by its absolute path"
+    if command.startswith(notification.MAILTO):
+        hint = "install a mail system such as postfix or msmtp-mta, or name another program"
+    elif own := shutil.which(os.path.expanduser(program)):
+        hint = f"write {os.path.abspath(own)}: a timer has neither your PATH nor a shell"
+    return f"a timer cannot run {program}, so no alarm would be sent", hint
+
+
+def _notify_of_units(site: Site) -> str | None:
+    """Return the notification that a unit finds. It lacks the variables that move the operator's settings."""
+    if site.notify or settings.path() != Path.home() / ".config/runbook/settings.yml":
+        return site.notify
+    return settings.load().notify
+
+
+def _require_notify(site: Site, directory: Path, is_needed: bool) -> None:
+    """Raise ParameterError if a unit cannot run the notification, or if there is none and it `is_needed`."""
+    command = _notify_of_units(site)
+    if not command and is_needed:
+        raise ParameterError([site.problem("notify", "a test alarm needs it", "write notify: mailto:ADDRESS")])
+    if command and (objection := objection_to_notify(command, directory)):
+        if site.notify:
+            raise ParameterError([site.problem("notify", *objection)])
+        raise ParameterError.of(settings.path(), "notify", *objection)
 
 
 def _unit(site: Site, job: TimedJob) -> str:
@@ -191,7 +248,7 @@ def _other_sites(site: Site) -> list[str]:
 
 def _warnings(site: Site) -> Iterator[str]:
     """Yield what works in the operator's terminal, and will not in a unit."""
-    if not (site.notify or settings.load().notify):
+    if not _notify_of_units(site):
         yield "nobody is told of a failure: set `notify` in the parameters"
     if others := _other_sites(site):
         yield (

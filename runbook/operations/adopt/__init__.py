@@ -17,6 +17,7 @@ containers   the registry and its web UI
 mistakes     mistakes of the source document in a cluster that was set up as it describes
 differences  what `verify` would report with these parameters
 inventory    the table of what was found, what could not be asked, and what the runbook can do
+nightly      backups, the notification and copies of secrets, on request
 writing      the commented file
 adoption     the whole procedure
 """

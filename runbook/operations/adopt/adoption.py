@@ -17,6 +17,7 @@ from runbook.operations.adopt.discovery import Access, Discovery, discover, uniq
 from runbook.operations.adopt.draft import Draft, Section
 from runbook.operations.adopt.inventory import ServiceInventory, inventory
 from runbook.operations.adopt.mistakes import left_behind, mistakes
+from runbook.operations.adopt.nightly import NightlyOptions
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.protection import missing_secrets
 from runbook.operations.adopt.workload import MarathonWorkload
@@ -42,6 +43,8 @@ class Adoption:
     """What the command writes: `text`, or the same parameters with many apps in a JSON file of their own."""
     services: ServiceInventory = field(default_factory=ServiceInventory)
     """What was found on each host, what could not be asked, and what the runbook can do there."""
+    private_files: Mapping[Path, str] = field(default_factory=dict, repr=False)
+    """The secrets and the key that were asked for, which the command writes for their owner alone."""
 
     @property
     def expressed(self) -> bool:
@@ -55,6 +58,7 @@ class Adoption:
         return {
             "site": self.site.name,
             "files": [str(path) for path in self.files],
+            "private_files": [str(path) for path in self.private_files],
             "hosts": [host.name for host in self.site.hosts],
             "complete": self.complete,
             "expressed": self.expressed,
@@ -65,12 +69,14 @@ class Adoption:
         }
 
 
-def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
+def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: NightlyOptions | None = None) -> Adoption:
     """Read the cluster to which the hosts at `addresses` belong. Changes nothing, and does not write the file.
 
     `path` is the future parameter file; the cluster is named after it. Raises HostUnreachable if none of the
     hosts answers, RunbookError if they run nothing, and ParameterError for an invalid address or `access`.
     """
+    nightly = nightly or NightlyOptions()
+    nightly.check(path)
     discovery = discover(addresses, access)
     if not discovery.surveys:
         reasons = "\n".join(f"{address}: {reason}" for address, reason in discovery.unreachable.items())
@@ -92,10 +98,14 @@ def adopt(addresses: Sequence[str], access: Access, path: Path) -> Adoption:
     text, site = accepted(draft, path)
     secrets = missing_secrets(discovery.surveys)
     findings = [*_locked_out(secrets), *_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
-    findings += [*_compared(draft, site), *_missing(site, secrets)]
+    findings += _compared(draft, site)
+    private = nightly.add_to(draft, site, secrets)  # last: the files that it refers to do not exist yet
+    text = writing.text(draft.data, draft.notes)
+    site = Site.parse(text, path)
+    findings += [*private.findings, *_missing(site, [*secrets, *private.fields])]
     table = Findings(f"{site.name}: differences and mistakes", tuple(findings))
     files = writing.files(draft.data, draft.notes, path)
-    return Adoption(text, site, table, not discovery.unreachable, files, services)
+    return Adoption(text, site, table, not discovery.unreachable, files, services, private.contents)
 
 
 def _compared(draft: Draft, site: Site) -> Iterator[Finding]:

@@ -113,6 +113,8 @@ class Draft:
     findings: list[Finding] = field(default_factory=list)
     found: Sequence[ClusterHost] = ()
     """The `hosts`, and those that are left out because all their roles are omitted."""
+    secrets: dict[str, str] = field(default_factory=dict, repr=False)
+    """The secrets that the cluster showed, by the reference that stands for them."""
 
     def having(self, role: Role | None = None) -> dict[str, HostSurvey]:
         """Return the surveys of the hosts that answered, by name; with `role`, only for hosts with that role."""

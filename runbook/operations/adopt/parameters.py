@@ -57,6 +57,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     adopted = apps.adopted(running, _slaves(discovery, draft, running))
     draft.data |= {"mysql": adopted.mysql, "apps": adopted.apps}
     draft.findings += adopted.findings
+    draft.secrets |= adopted.secrets
     draft.data["images"] = _images(draft, images | adopted.images)
     _docker_for_slaves(draft)
     _ports(draft)

@@ -100,4 +100,24 @@ def test_command_prints_what_to_run_next(tmp_path: Path) -> None:
     assert result.exit_code == 0, result.output
     assert result.output.splitlines()[-1] == f"next: cd '{directory}' && runbook check parameters/my-cluster.yml"
     assert CliRunner().invoke(main, ["init", str(directory), "--upgrade"]).exit_code == 0
-    assert "name the hosts with --host" in CliRunner().invoke(main, ["init", str(tmp_path / "b")]).output
+    assert f"runbook init --upgrade '{directory}'" in CliRunner().invoke(main, ["init", str(directory)]).output
+
+
+def test_without_hosts_the_directory_is_ready_for_adopt(tmp_path: Path) -> None:
+    result = CliRunner().invoke(main, ["init", str(tmp_path)])
+    assert (result.exit_code, "runbook adopt HOST" in result.output) == (0, True)
+    assert [path.name for path in tmp_path.glob("parameters/*.yml")] == ["example.yml"]
+    assert (tmp_path / "notebooks/operations").is_dir()
+
+
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [
+        ("--upgrade", "not a working directory"),
+        ("--user=ops", "name the hosts with --hosts, or remove --user"),
+        ("--install", "add --timers SITE"),
+    ],
+)
+def test_a_mistaken_init_creates_nothing(tmp_path: Path, option: str, message: str) -> None:
+    result = CliRunner().invoke(main, ["init", str(tmp_path / "new"), option])
+    assert (result.exit_code > 0, message in result.output, (tmp_path / "new").exists()) == (True, True, False)

@@ -1,0 +1,173 @@
+"""What `adopt` adds on request, so that timers can use its file: backups, a notification, and secrets in files."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pyrage
+
+from runbook.errors import COMMAND_LINE, ParameterError, RunbookError, SecretError
+from runbook.facts.files import text_of
+from runbook.findings import Finding, Severity
+from runbook.operations.adopt.draft import Draft, Section
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.secrets import Place, SecretReference, located_references, register
+from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, secrets_directory
+from runbook.site import Site
+from runbook.store import Store
+from runbook.workspace import private, timers
+
+KEY = "backup.key"
+"""The name of the backups' key in the private directory."""
+KEEP = {"within": "7d", "daily": 7, "weekly": 4, "monthly": 12}
+"""Without `within`, a backup by hand after an accident would displace that day's backup from before it."""
+
+
+@dataclass
+class PrivateFiles:
+    """The `contents` of the files to create, the `fields` whose secrets are in files, and why others are not."""
+
+    contents: dict[Path, str] = field(default_factory=dict, repr=False)
+    fields: list[str] = field(default_factory=list)
+    findings: list[Finding] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class NightlyOptions:
+    """The options `--backups`, `--notify` and `--copy-secrets`.
+
+    `ask` gets the name of a parameter, and returns its secret, or an empty text to leave its reference as it is.
+    """
+
+    store: Path | None = None
+    notify: str | None = None
+    copy_secrets: bool = False
+    ask: Callable[[str], str] | None = None
+
+    def check(self, path: Path) -> None:
+        """Raise RunbookError if an option cannot work for the parameter file `path`. Asks no host, writes nothing."""
+        if self.notify is not None and (objection := timers.objection_to_notify(self.notify, Path())):
+            raise ParameterError.of(COMMAND_LINE, "--notify", *objection)
+        if self.store or self.copy_secrets:
+            private.require_private(private.directory_of(path))
+        if self.store:
+            key_file = private.directory_of(path) / KEY
+            if key_file.resolve().is_relative_to(self.store.resolve()):
+                message = f"{self.store} would contain the key of its backups"
+                raise ParameterError.of(COMMAND_LINE, "--backups", message, "name a directory of its own")
+            Store.require_usable(self.store)
+            _existing_key(key_file)
+
+    def add_to(self, draft: Draft, site: Site, unasked: Collection[str]) -> PrivateFiles:
+        """Change the draft of `site`, and return the files to which it then refers. Those that exist are used.
+
+        `unasked`: parameters whose secrets would come too late, because reading the cluster needed them.
+        Raises RunbookError if an existing file is unusable, or has another secret.
+        """
+        files, directory = PrivateFiles(), private.directory_of(site.file)
+        if self.notify:
+            draft.data["notify"] = self.notify
+        if self.store:
+            key = _existing_key(directory / KEY)
+            if key is None:
+                key = pyrage.x25519.Identity.generate()
+                files.contents[directory / KEY] = f"# public key: {key.to_public()}\n{key}\n"
+            draft.data["backups"] = {
+                "store": os.path.abspath(self.store),
+                "recipients": [str(key.to_public())],
+                "identity": f"./{directory.name}/{KEY}",
+                "keep": dict(KEEP),
+            }
+        if self.copy_secrets:
+            self._copy_secrets(draft, site, unasked, files)
+        return files
+
+    def _copy_secrets(self, draft: Draft, site: Site, unasked: Collection[str], files: PrivateFiles) -> None:
+        directory = private.directory_of(site.file)
+        for place, reference, parent, key in _references(draft.data, site):
+            name = site.problem(place, "", "").field
+            if name in unasked:
+                continue
+            path = directory / re.sub(r"\W", "_", reference.target)
+            stored = ""
+            if os.path.lexists(path):
+                stored = SecretReference(f"file:{path}").resolve().reveal()
+            try:
+                value = draft.secrets.get(reference) or _on_host(site, place) or _provided(reference) or stored
+                if not value and self.ask:
+                    value = self.ask(name)
+                if not value:
+                    continue  # reported like any secret that is not on this machine
+                _require_storable(value)
+            except RunbookError as error:
+                evidence, hint = f"{name}: {error.message}", error.hint or ""
+                files.findings.append(Finding("", "a secret was not copied", evidence, hint, Severity.WARNING))
+                continue
+            if not stored:
+                files.contents[path] = f"{value}\n"
+            elif stored != value:
+                raise RunbookError(f"{path}: differs from the current {name}", "move this file away, and adopt again")
+            parent[key] = f"file:./{directory.name}/{path.name}"
+            draft.notes.pop(place, None)
+            files.fields.append(name)
+
+
+def _existing_key(path: Path) -> Any:
+    """Return the key of an earlier adoption, which its backups need; None if there is none. Raises RunbookError."""
+    if not os.path.lexists(path):
+        return None
+    try:
+        (line,) = re.findall(r"(?m)^AGE-SECRET-KEY-\w+", path.read_text(encoding="utf-8"))
+        return pyrage.x25519.Identity.from_str(line)
+    except (OSError, ValueError, pyrage.IdentityError):
+        hint = "move it away, and keep it: earlier backups may need it"
+        raise RunbookError(f"{path}: not a readable file with one key of age", hint) from None
+
+
+def _references(data: Section, site: Site) -> Iterator[tuple[Place, SecretReference, Any, str | int]]:
+    """Yield each reference in the data that names no file, after its place, and before its container and key."""
+    for place, reference in located_references(site.model_dump()):
+        if reference.kind == "file":
+            continue
+        parent: Any = data
+        try:
+            for part in place[:-1]:
+                parent = parent[part]
+            written = parent[place[-1]]
+        except LookupError:  # a default, or inherited by a host
+            continue
+        if isinstance(written, dict):
+            yield place, reference, written, "secret"
+        else:
+            yield place, reference, parent, place[-1]
+
+
+def _on_host(site: Site, place: Place) -> str:
+    """Return a password of MySQL from the file that chapter 6 has written, or an empty text. Raises RunbookError."""
+    names: dict[Place, str] = {("mysql", "password"): PASSWORD, ("mysql", "root_password"): ROOT_PASSWORD}
+    if place not in names or not site.improvements.mysql_password_files:
+        return ""
+    with Hosts.of(site, mode=Mode.VERIFY) as hosts:
+        text = text_of(hosts.reading(data_host(site).name), f"{secrets_directory(site)}/{names[place]}")
+    return (text or "").rstrip("\n")
+
+
+def _provided(reference: SecretReference) -> str:
+    """Return the secret that this machine has; empty if its variable is not set. Raises SecretError."""
+    if reference.kind == "env":
+        return os.environ.get(reference.target, "")
+    return reference.resolve().reveal()
+
+
+def _require_storable(value: str) -> None:
+    """Raise SecretError unless a `file:` reference would return this value."""
+    register(value)
+    if value != value.strip() or not value.isprintable():
+        message = "the secret has an invisible character, or a blank at one end"
+        raise SecretError(message, "keep it in its variable, or change it")
