@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
+from runbook.facts.as_found import AsFound
 from runbook.facts.cache import KeptFacts
 from runbook.facts.fact import AnyFact, Fact, FactAnswer, FactUnknown, Fetched, Found, Missing, SingleFact, Unknown
 
@@ -91,6 +92,8 @@ class HostFacts:
 
     patience: float | None = None
     """If set, the most seconds for the login and for each script."""
+    as_found = AsFound()
+    """The differences from the parameters that the host keeps."""
 
     def __init__(self, fetch: Fetcher, name: str = "", kept: KeptFacts | None = None) -> None:
         self.name = name

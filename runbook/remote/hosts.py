@@ -18,6 +18,7 @@ from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
+from runbook.facts.as_found import AsFound
 from runbook.facts.files import FileText, text_of
 from runbook.paths import RECORD_VARIABLE
 from runbook.remote.checks import CheckOutcome, Precondition, check
@@ -43,6 +44,7 @@ from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import Piece, question, quote
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_on
 from runbook.wording import first, plural
 
 T = TypeVar("T")
@@ -111,6 +113,7 @@ class Hosts:
 
     `targets` limits the hosts that may be changed; the steps of the others are skipped, and `run` still reads them.
     With `rolls_back=False`, a host whose restart fails stays as it is, for inspection.
+    `as_found` takes the place of the parameter of that name, by host: `adopt` collects the entries with it.
     At the end of a `with` block, the connections of the whole site are closed.
     """
 
@@ -125,6 +128,7 @@ class Hosts:
     concerns_daemons: bool = field(default=False, kw_only=True, repr=False)
     rolls_back: bool = field(default=True, kw_only=True, repr=False)
     undo: UndoLog = field(default_factory=UndoLog, kw_only=True, repr=False, compare=False)
+    as_found: Mapping[str, AsFound] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
 
     @classmethod
     def of(cls, site: Site, role: str | None = None, mode: Mode | str = Mode.PLAN, yes: bool = False) -> Hosts:
@@ -211,7 +215,12 @@ class Hosts:
 
     def reading(self, name: str) -> HostFacts:
         """Begin a reading of the host of the site with this name."""
-        return host_facts(self.session(name), self.mode)
+        host = host_facts(self.session(name), self.mode)
+        host.as_found = self._found_on(name)
+        return host
+
+    def _found_on(self, name: str) -> AsFound:
+        return self.as_found.get(name) or AsFound(found_on(self.site, name))
 
     def examine(self, read: Callable[[HostFacts], T]) -> dict[str, T | Unknown]:
         """Call `read` with a new reading of each host, all at once, and return its results by host name.
@@ -432,6 +441,7 @@ class Hosts:
         session = self._fleet.sessions[host.name]
         run = HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
         run.undo = self.undo
+        run.as_found = self._found_on(host.name)
         if self.concerns_daemons:
             run.support = partial(daemon_support, self.site, host)
         run.installing = self._fleet.installing.get(host.name, "")

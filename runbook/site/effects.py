@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from runbook.errors import Problem
 from runbook.site.app_fields import unknown_fields
 from runbook.site.app_files import Declaration
+from runbook.site.as_found import displaced
 from runbook.site.overrides import OVERRIDABLE, uses
 from runbook.site.roles import Role
 from runbook.site.schema import SiteParameters
@@ -58,6 +59,8 @@ def _unused(site: SiteParameters) -> Iterator[tuple[str, str, str]]:
         users = [host for host in site.hosts if uses(host, name)]
         if users and all(name in host.overrides for host in users):
             yield name, "every host that uses it overrides it", "remove the override of a host"
+    for field, entry in displaced(site):
+        yield field, f"as_found has {entry} for every host", "remove that entry"
     if site.ssh.become_password and all(host.ssh.become != "sudo" for host in site.hosts):
         yield "ssh.become_password", "no host uses sudo", "set ssh.become: sudo"
     if site.registry.tls and site.registry.security != "tls":

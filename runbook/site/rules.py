@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from runbook.errors import Problem
-from runbook.site import app_fields, apps
+from runbook.site import app_fields, apps, as_found
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
@@ -283,6 +283,11 @@ def _conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> 
         if (value or "false") != described:
             return "the runbook could no longer reach Marathon", f"give marathon.{name} the same value"
     return None
+
+
+@rule("as_found", "hosts")
+def entries_as_found_are_valid(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    return as_found.violations(site)
 
 
 # ports

@@ -575,8 +575,8 @@ class ImprovementParameters(Parameters):
     # namesake in /etc/logrotate.d are written, and rsyslog restarts.
     log_rotation: Switch = True
     # Gain: with LIBPROCESS_IP, the masters reach Marathon even if its host's name resolves to a loopback address.
-    # Cost: each Marathon restarts once; tasks keep running.
-    libprocess_ip: Switch = True
+    # Cost: each Marathon restarts once; tasks keep running. null: only where the package's script starts Marathon.
+    libprocess_ip: Switch | None = None
     # Gain: MySQL's passwords leave Marathon's API, for files that only root can read. Cost: MySQL restarts once.
     mysql_password_files: Switch = True
     # Gain: Marathon shows whether MySQL accepts connections; the check never kills it. Cost: MySQL restarts once.

@@ -202,7 +202,7 @@ class Container(Restartable):
                 content=self._successor(inspected, kept, host).encode(),
                 keeps_former=True,
             )
-        return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign)
+        return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign, host)
 
     def reviewed(self, change: Change) -> Sequence[str]:
         # Not the diff: a plan cannot know the id and the defaults of an image that is loaded later.
@@ -229,13 +229,14 @@ class Container(Restartable):
         """Return the settings that stay as they are, also in a new container."""
         return []
 
-    def _reported(self, kept: Mapping[str, Pair]) -> Change | None:
+    def _reported(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
         """Return the report on a container that differs only in settings that are kept."""
         return None
 
     def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
         """Return the sh function `create` for a replacement. Raises StepFailed if it cannot keep a setting."""
-        options = {setting: create_options(inspected, setting) for setting in kept}
+        requested = {"restart", *(f"env {name}" for name in self.environment)}
+        options = {setting: create_options(inspected, setting) for setting in kept if setting not in requested}
         if lost := [setting for setting, words in options.items() if words is None]:
             raise StepFailed(
                 f"{_name(inspected)} must be recreated, and would lose these settings: {', '.join(lost)}",
@@ -243,8 +244,11 @@ class Container(Restartable):
                 f"docker rm -f {_name(inspected)}, then run this again",
             )
         inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
+        environment = {name: value for name, value in self.environment.items() if f"env {name}" not in kept}
         step = replace(
             self,
+            environment=environment | {name: inherited[name] for name in self.environment if name in inherited},
+            restart=_policy(inspected["HostConfig"]["RestartPolicy"]) if "restart" in kept else self.restart,
             ports={port: inside for port, inside in self.ports.items() if f"port {port}" not in kept},
             command=tuple(inspected["Config"].get("Cmd") or ()) if "command" in kept else self.command,
         )
@@ -487,13 +491,19 @@ class ServiceContainer(Container):
             moves = key in desired or current[key].startswith(tuple(desired.values()))
             if is_published or not moves or options.get("NetworkMode") == "host":
                 kept.add(key)
-        return sorted(kept | self.implied)
+        kept |= self.implied
+        others = differences.keys() - kept - {"name"}
+        return sorted(kept | {key for key in sorted(others) if self._is_as_found(key, differences[key], host)})
 
-    def _reported(self, kept: Mapping[str, Pair]) -> Change | None:
+    def _is_as_found(self, setting: str, values: Pair, host: HostFacts) -> bool:
+        return host.as_found.accepts_instead(f"container {self.name}: {setting}", *values)
+
+    def _reported(self, kept: Mapping[str, Pair], host: HostFacts) -> Change | None:
         foreign = {
             key: pair
             for key, pair in kept.items()
             if key not in self.implied and not any(fnmatchcase(_kind(key), pattern) for pattern in self.allowed)
+            if not self._is_as_found(key, pair, host)
         }
         if not foreign:
             return None

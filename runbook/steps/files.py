@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -95,6 +95,19 @@ def _current_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[s
     return current
 
 
+def _kept_attributes(host: HostFacts, step: File | Directory, present: HostFile | None) -> dict[str, str]:
+    """Return the mode, owner and group of a step, or those that its path keeps as found."""
+    usual = _attributes(step.mode, step.owner, step.group)
+    current = _current_attributes(present, usual) if present else {}
+    return host.as_found.attributes(step.path, current, usual)
+
+
+def _mode_and_owner(step: File | Directory, change: Change) -> tuple[str, str]:
+    """Return the arguments of chmod and chown, not quoted."""
+    attributes = change.attributes or _attributes(step.mode, step.owner, step.group)
+    return attributes["mode"].zfill(4), f"{attributes['owner']}:{attributes['group']}"
+
+
 class _FileStep(Step):
     """A step that writes a file: its facts, and the script that replaces the content."""
 
@@ -129,6 +142,13 @@ class _FileStep(Step):
         if present is not None:  # a replacement could neither keep an unknown label, nor be confirmed afterwards
             host.value(WrongLabel(self.path))
         return present
+
+    def _is_kept_link(self, host: HostFacts, desired: Callable[[bytes], bytes]) -> bool:
+        """Return whether the path is a link as found, to a file that needs no edit. `desired` makes that edit."""
+        file = host.value(self._file)
+        if file is None or not file.is_link or file.content is None or desired(file.content) != file.content:
+            return False
+        return host.as_found.accepts(f"link {self.path}", host.need(LinkStatus(self.path)).target)
 
     def _set(self, host: HostFacts, digest: str, attributes: Differences) -> Change | None:
         """Return the change for a file that has the desired content, or None if nothing else differs.
@@ -200,10 +220,16 @@ class File(_FileStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
+        if self._is_kept_link(host, lambda _: self._bytes):
+            return None
         present = self.present(host)
+        desired = _kept_attributes(host, self, present)
+        change = self._change(host, present, desired)
+        return change and replace(change, attributes=desired)
+
+    def _change(self, host: HostFacts, present: HostFile | None, desired: Mapping[str, str]) -> Change | None:
         if present is None:
             return Change("create", self._diff(None, ""), observed="absent", content=self._bytes)
-        desired = _attributes(self.mode, self.owner, self.group)
         attributes = compare_values(_current_attributes(present, desired), desired)
         digest = host.need(FileDigest(self.path)) if present.content is None else sha256(present.content)
         irreversible = f"{self.path} is secret, so no copy of it is kept" if self.secret else ""
@@ -229,13 +255,14 @@ class File(_FileStep):
         return before_after({self.path: (current, described(self._bytes))})
 
     def script(self, change: Change) -> str:
+        mode, owner = map(quote, _mode_and_owner(self, change))
         if change.content is not None:
-            return self._write(change, quote(self.mode), quote(f"{self.owner}:{self.group}"), keep=not self.secret)
+            return self._write(change, mode, owner, keep=not self.secret)
         return "\n".join(
             [
                 f"set -e\np={quote(self.path)}",
                 _COMPARE.format(observed=quote(change.observed)),
-                f'chown {quote(self.owner)}:{quote(self.group)} "$p"\nchmod {quote(self.mode)} "$p"',
+                f'chown {owner} "$p"\nchmod {mode} "$p"',
                 _RELABEL,
             ]
         )
@@ -249,6 +276,8 @@ class EditedFile(_FileStep):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
+        if self._is_kept_link(host, self._edited):
+            return None
         present = self.present(host)
         too_large = StepFailed(f"{self.path} is, or would be, larger than {CONTENT_CAP} bytes", "edit it by hand")
         if present is not None and present.size > CONTENT_CAP:
@@ -393,9 +422,13 @@ class Directory(StateStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path),)
 
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        change, host = super().plan(state, pending), host_of(state)
+        return change and replace(change, attributes=_kept_attributes(host, self, host.value(PathStatus(self.path))))
+
     def compare(self, state: str, pending: frozenset[str]) -> Differences:
         present = host_of(state).value(PathStatus(self.path))  # a symbolic link to a directory is accepted
-        desired = _attributes(self.mode, self.owner, self.group)
+        desired = _kept_attributes(host_of(state), self, present)
         if present is None:
             return compare_values({}, desired)
         if present.kind != "directory":
@@ -406,6 +439,6 @@ class Directory(StateStep):
         return ()
 
     def script(self, change: Change) -> str:
-        path, owner = quote(self.path), quote(f"{self.owner}:{self.group}")
-        mode = self.mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))
-        return f"set -e\nmkdir -p {path}\nchown {owner} {path}\nchmod {mode} {path}\n"
+        path, (mode, owner) = quote(self.path), _mode_and_owner(self, change)
+        mode = mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))
+        return f"set -e\nmkdir -p {path}\nchown {quote(owner)} {path}\nchmod {mode} {path}\n"

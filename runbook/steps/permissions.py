@@ -35,8 +35,10 @@ class ClosedToOthers(ReportOnlyStep):
         return [PathStatus(path) for path in self.paths]
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        modes = {file.path: file.mode for file in host_of(state).existing(self.needed_facts) if file.kind != "link"}
+        host = host_of(state)
+        modes = {file.path: file.mode for file in host.existing(self.needed_facts) if file.kind != "link"}
         writable = [path for path, mode in modes.items() if mode & 0o002]
+        writable = [path for path in writable if not host.as_found.accepts(f"mode of {path}", f"{modes[path]:o}")]
         if not writable:
             return None
         return Change(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from typing import ClassVar
 
 from runbook.errors import StepFailed
@@ -63,7 +64,9 @@ def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], p
                 f"set the host's clock, then `touch {quote(file.path)}`",
             )
         if file.modified > started and file.kind != "link" and file.path not in newer:
-            newer.append(file.path)
+            moment = datetime.fromtimestamp(file.modified, UTC)
+            if not host.as_found.accepts(f"time of {file.path}", f"{moment:%Y-%m-%d %H:%M:%S.%f} UTC"):
+                newer.append(file.path)
     return newer
 
 
@@ -235,12 +238,15 @@ class Service(_Guarded):
             enablement = host.need(Enablement(self.name))
         if enablement != _UNTIL_BOOT and (enablement == "enabled") == self.enabled:
             return {}
+        desired = "enabled" if self.enabled else "disabled"
+        if host.as_found.accepts_instead(f"enablement of {self.name}", enablement or "no", desired):
+            return {}
         if self.enabled and enablement in ("static", "indirect", "generated", "transient"):
             raise StepFailed(
                 f"{self.name} cannot be enabled: its unit is {enablement}",
                 "pass enabled=None, which leaves it as it is",
             )
-        return {"enabled": (enablement or "no", "enabled" if self.enabled else "disabled")}
+        return {"enabled": (enablement or "no", desired)}
 
     def change(self, differences: Differences) -> Change:
         actions = []

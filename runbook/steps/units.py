@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
@@ -21,6 +21,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, HostFile, PathStatus, RealPath
 from runbook.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
 from runbook.facts.units import NO_UNIT, Unit
+from runbook.hashing import sha256
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
 from runbook.remote.ssh.shell import quote
@@ -109,12 +110,27 @@ class PackagedUnit(ReportOnlyStep):
             and (host.value(Unit(self.unit)) or NO_UNIT).fragment
         ):
             return Change(f"not evaluated: no package {self.package} to compare it with", kept=True, is_evaluated=False)
-        differences = self.differences(host)
+        differences = self._since_adoption(host)
         if not differences:
             return None
         return Change(
             f"{'; '.join(differences)}: the runbook leaves it as is", "".join(differences.values()), kept=True
         )
+
+    def _since_adoption(self, host: HostFacts) -> dict[str, str]:
+        """Return the `differences` that are not as found. A file with an entry is compared even if it is allowed."""
+        prefix, reported = f"{self.label}: ", self.differences(host)
+        everything = replace(self, allowed=()).differences(host)
+        found = [name.removeprefix(prefix) for name in host.as_found.entries if name.startswith(prefix)]
+        differences = {f"no longer as found: {text}": "" for text in found if text not in everything}
+        for text, diff in everything.items():
+            if diff and host.as_found.accepts(prefix + text, f"checksum {sha256(diff.encode())[:12]}"):
+                continue
+            if text in found:
+                differences[f"edited since it was found: {text}"] = diff
+            elif text in reported:
+                differences[text] = diff
+        return differences
 
     def differences(self, host: HostFacts) -> dict[str, str]:
         """Return the differences from the packaged unit, each with its diff. Raises FactUnknown."""
@@ -228,11 +244,22 @@ class SafePaths(StateStep):
         host = host_of(state)
         differences, owners = {}, self._owners(host)
         for file in self._files(host):
-            differences[f"mode of {file.path}"] = (f"{file.mode:o}", f"{file.mode & ~0o022:o}")
-            differences[f"owner of {file.path}"] = (file.owner, file.owner if file.owner in owners else "root")
+            current = {"mode": f"{file.mode:o}", "owner": file.owner}
+            safe = {"mode": f"{file.mode & ~0o022:o}", "owner": file.owner if file.owner in owners else "root"}
+            for name, desired in host.as_found.attributes(file.path, current, safe).items():
+                differences[f"{name} of {file.path}"] = (current[name], desired)
         return differences
 
+    def change(self, differences: Differences) -> Change:
+        return replace(super().change(differences), attributes={name: pair[1] for name, pair in differences.items()})
+
     def script(self, change: Change) -> str:
-        commands = {"mode": "chmod go-w", "owner": "chown root"}
-        parts = (action.partition(" of ") for action in change.actions)
-        return "set -e\n" + "".join(f"{commands[attribute]} {quote(path)}\n" for attribute, _, path in parts)
+        lines = ["set -e"]
+        for action in change.actions:
+            attribute, _, path = action.partition(" of ")
+            value = change.attributes.get(action)
+            if attribute == "mode":
+                lines.append(f"chmod {value.zfill(5) if value else 'go-w'} {quote(path)}")
+            else:
+                lines.append(f"chown {quote(value or 'root')} {quote(path)}")
+        return "\n".join([*lines, ""])

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
+from runbook.facts.as_found import AsFound
 from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Findings, Severity
-from runbook.operations.adopt import writing
+from runbook.operations.adopt import as_found, writing
 from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.adopt.differences import differences
 from runbook.operations.adopt.discovery import Access, Discovery, discover, unique_names
@@ -95,10 +96,11 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
     _, site = accepted(draft, path)
     services = inventory(discovery, draft, site, workload)
     draft.notes[()] = f"{services.text}\n\n{draft.notes[()]}".rstrip()
+    compared = describe_hosts(draft, site, path)
     text, site = accepted(draft, path)
     secrets = missing_secrets(discovery.surveys)
     findings = [*_locked_out(secrets), *_unanswered(discovery, workload), *draft.findings, *omitted_pods(workload.pods)]
-    findings += _compared(draft, site)
+    findings += compared
     private = nightly.add_to(draft, site, secrets)  # last: the files that it refers to do not exist yet
     text = writing.text(draft.data, draft.notes)
     site = Site.parse(text, path)
@@ -108,7 +110,18 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
     return Adoption(text, site, table, not discovery.unreachable, files, services, private.contents)
 
 
-def _compared(draft: Draft, site: Site) -> Iterator[Finding]:
+def describe_hosts(draft: Draft, site: Site, path: Path) -> list[Finding]:
+    """Add `as_found` to the data, whose parameters are those of `site`. Return what `verify` will still report."""
+    as_found.keep_flags(draft, site)
+    _, site = accepted(draft, path)
+    as_found.drop_displaced(draft, site)
+    readings = as_found.first_readings(draft, site)
+    findings = list(_compared(draft, site, readings))
+    as_found.keep_readings(draft, readings)
+    return findings
+
+
+def _compared(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iterator[Finding]:
     """Yield the differences and mistakes of the services that `verify` can compare, and name the others."""
     skipped: dict[Role, list[str]] = {role: [] for role in ROLES}
     for host in draft.hosts:
@@ -124,7 +137,7 @@ def _compared(draft: Draft, site: Site) -> Iterator[Finding]:
         hint = "`verify` cannot compare them there; the table of services has the cause"
         yield Finding(names, NOT_COMPARED, ", ".join(services), hint, Severity.UNKNOWN)
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
-        answering = hosts.only(*draft.having())
+        answering = replace(hosts, as_found=readings).only(*draft.having())
         yield from differences(site, answering, skipped)
         yield from mistakes(draft)
         yield from left_behind(site, answering)

@@ -1,4 +1,4 @@
-"""What `verify` would report for a site: the steps of chapters 1 to 5, and of 7 and 8 as far as they need no secrets.
+"""What `verify` would report for a site: the steps of chapters 1 to 5, and of 6 to 8 as far as they need no secrets.
 
 The steps are planned in mode `verify`, which changes nothing.
 """
@@ -22,6 +22,7 @@ from runbook.services.marathon import steps as marathon
 from runbook.services.mesos import slaves
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, flag_source
+from runbook.services.mysql import steps as mysql
 from runbook.services.registry import steps as registry
 from runbook.services.registry import trust
 from runbook.services.registry_web import steps as registry_web
@@ -29,6 +30,7 @@ from runbook.services.syslog import steps as syslog
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.running import running_members
 from runbook.site import HostParameters, Role, Site
+from runbook.site.as_found import TRUST
 
 _BAD = (*DIFFERING, Status.FAILED)
 
@@ -93,7 +95,11 @@ def _calls(
         return ensemble.apply(steps)
 
     def trusted(host: HostParameters) -> Sequence[Step]:
-        return registry.trust_steps(site, trusts()[host.name], Mode.VERIFY)
+        current = trusts()[host.name]
+        is_missing = current.pid is not None and not current.problem and not trust.judge(site, current)[0]
+        if is_missing and hosts.reading(host.name).as_found.accepts(TRUST, trust.absence(site)):
+            return ()
+        return registry.trust_steps(site, current, Mode.VERIFY)
 
     trusts = cache(lambda: trust.of(having("docker"), site.registry_address or ""))
     logging = compared(*syslog.ROLES)
@@ -106,14 +112,17 @@ def _calls(
     for section, names in mesos.SECTIONS.items():
         yield section, daemons("mesos_master", partial(mesos.master_settings, site, names=names))
     yield "2.2.6", daemons("mesos_master", partial(mesos.master_start, site))
-    yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
+    if site.improvements.log_rotation:
+        yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
     yield "3.1", on("mesos_slave", mesos.install(site))
     if compared("mesos_slave"):
         yield "3.2", lambda: slaves.roll_out(site, having("mesos_slave"))
     if compared("marathon"):
         yield "4.1", on("marathon", [marathon.install(site, needs_file=False)])
         yield "4.2", daemons("marathon", partial(marathon.start_steps, site))
-    yield "5.1", on("docker", [docker.install(site), docker.service(site), *docker.drift(site)])
+    yield "5.1", on("docker", lambda host: [docker.install(site, host), *docker.configured_service(site, host)])
+    if site.mysql.image in site.images and compared("mesos_slave"):
+        yield "6.1", lambda: having("mesos_slave").only(mysql.data_host(site).name).apply(mysql.data_steps(site))
     if not site.registry_address:
         return
     is_insecure = site.registry.security == "insecure"

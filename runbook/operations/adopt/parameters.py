@@ -19,6 +19,7 @@ from runbook.operations.adopt.declared import declare
 from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
 from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, most_common, without_defaults
 from runbook.operations.adopt.ensemble import zookeeper
+from runbook.operations.adopt.improvements import improvements
 from runbook.operations.adopt.mesos import mesos
 from runbook.operations.adopt.protection import recognised
 from runbook.operations.adopt.reconciling import mismatches
@@ -61,7 +62,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     draft.data["images"] = _images(draft, images | adopted.images)
     _docker_for_slaves(draft)
     _ports(draft)
-    draft.data = without_defaults(draft.data)
+    draft.data = without_defaults(draft.data) | {"improvements": improvements(draft)}
     if access.config is not None and draft.hosts:  # the configuration would replace a default that is left out
         draft.data["ssh"] = access.parameters
         for entry, host in zip(draft.data["hosts"], draft.hosts, strict=True):

@@ -17,6 +17,7 @@ from itertools import takewhile
 
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import emit_progress
+from runbook.facts.as_found import AsFound
 from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel
@@ -120,6 +121,7 @@ class HostRun:
     ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
     undo: where the changes are logged for a rollback. was_well: whether the host's daemon worked before them.
     failed_scripts: the labels of the steps whose script has exited with an error.
+    as_found: the differences from the parameters that the host keeps.
     """
 
     session: SshSession
@@ -137,6 +139,7 @@ class HostRun:
     undo: UndoLog | None = field(default=None, kw_only=True)
     was_well: bool = field(default=False, init=False)
     failed_scripts: set[str] = field(default_factory=set, init=False)
+    as_found: AsFound = field(default_factory=AsFound, kw_only=True)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
     _reconnects: int = 0
@@ -211,7 +214,7 @@ class HostRun:
 
     def with_steps(self, steps: Sequence[Step]) -> HostRun:
         """Return a new run on this host, whose changes are not rolled back."""
-        return HostRun(self.session, steps, self.mode, self.record, self.seconds)
+        return HostRun(self.session, steps, self.mode, self.record, self.seconds, as_found=self.as_found)
 
     def state_of(self, step: Step) -> str:
         """Probe one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
@@ -419,7 +422,9 @@ class HostRun:
         needed = [fact for run in runs for fact in run.step.needed_facts]
         if self.support is not None and not any(run.attempted for run in self._runs):
             needed.append(Platform())
-        return PendingFacts(host_facts(self.session, self.mode), needed, runs[0].index if runs else 0)
+        host = host_facts(self.session, self.mode)
+        host.as_found = self.as_found
+        return PendingFacts(host, needed, runs[0].index if runs else 0)
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         ended = 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
@@ -36,6 +36,7 @@ class Change:
     summary, diff: the difference as people see it.
     observed: the state that the script must still find when it runs, such as the hash of a file (compare and swap).
     content: the new content of a file.
+    attributes: the mode, owner and group that the script sets, if they are not those of the step (`as_found`).
     actions: the names of the actions that the script takes.
     uploads: the files that the script needs on the host.
     gate: the approval that the change needs. further_gates: those that it needs besides (`with_gate`).
@@ -67,6 +68,7 @@ class Change:
     consequence: str = ""
     kept: bool = False
     evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
+    attributes: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False, kw_only=True)
     after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
     is_evaluated: bool = field(default=True, repr=False, kw_only=True)
     lists_tasks: bool = field(default=False, repr=False, compare=False, kw_only=True)

@@ -46,6 +46,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_flags
 from runbook.views.frames import pd
 from runbook.views.tables import Table
 from runbook.wording import plural
@@ -357,9 +358,12 @@ def other_settings(site: Site, info: Mapping[str, Any], *, with_flags: bool = Tr
         ("http_config", "http_port"): site.marathon.http_port,
     }
     current = {(section, name): (info.get(section) or {}).get(name) for section, name in desired}
+    # Any instance may lead. The steps on its host compare what it keeps as found.
+    kept = {name for host in site.having("marathon") for name in found_flags(site, host.name, "marathon")}
     differences = [
         f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()
+        if name not in kept
         if current[section, name] is not None and without_digest(str(current[section, name])) != str(value)
         if not any(
             same_machines(host, name, str(current[section, name]), str(value)) for host in site.having("marathon")

@@ -34,7 +34,7 @@ from runbook.services.common.daemon.protection import AsksForCredentials, UrlVar
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.common.daemon.steps import ConfiguredDaemon
-from runbook.services.common.daemon.writing import declared_settings, edits_for, own_settings, write
+from runbook.services.common.daemon.writing import declared_settings, edits_for, found_settings, own_settings, write
 from runbook.services.common.daemon.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.versions import version_numbers
@@ -115,8 +115,9 @@ def desired(site: Site, host: HostParameters) -> DesiredSettings:
     }
     if not reads_directory(site) and {"mesos_user", "MARATHON_MESOS_USER"}.isdisjoint(marathon.allowed_flags):
         flags["mesos_user"] = "root"
-    port = str(marathon.libprocess_port or "") or None
-    return own_settings({**flags, "LIBPROCESS_IP": ip_of(host), "LIBPROCESS_PORT": port})
+    flags["LIBPROCESS_IP"] = None if site.improvements.libprocess_ip is False else ip_of(host)
+    flags["LIBPROCESS_PORT"] = str(marathon.libprocess_port or "") or None
+    return own_settings(flags) | found_settings(site, host, "marathon")
 
 
 def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]:
@@ -162,8 +163,10 @@ def flag_source(site: Site) -> packagings.MarathonPackaging:
         own |= {"mesos_user"}.difference(*(site.declared(host, "marathon") for host in site.hosts))
     elif version >= _COMMAND_VARIABLES:
         kind = packagings.MarathonCommandVariables
+    detected = kind.detected - {"LIBPROCESS_IP"} if site.improvements.libprocess_ip else kind.detected
     return kind(
         role="marathon",
+        detected=detected,
         unit=PROGRAM,
         version=version,
         directory=CONF if reads_directory(site) else "",

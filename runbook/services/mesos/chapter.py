@@ -50,6 +50,7 @@ FAILOVER = 30.0
 """Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
 _LINES = 4
 """The default number of lines that section `2.2.7 lines` shows."""
+_NO_ROTATION = CheckOutcome.not_applicable("improvements.log_rotation is false")
 
 
 class MesosChapter(Chapter):
@@ -210,8 +211,10 @@ class MesosMasters(MesosChapter):
         return logs.links(self.members, self._logs, self.program)
 
     @section("2.2.7", "One log file per program")
-    def syslog(self) -> ApplyResult:
+    def syslog(self) -> ApplyResult | CheckResult:
         """Configure rsyslog and logrotate to keep one file per program, on all hosts whose daemons log to syslog."""
+        if not self.site.improvements.log_rotation:
+            return self.check("each daemon has a rotated log file", lambda: _NO_ROTATION)
         names = [host.name for host in self.site.hosts if syslog.ROLES.intersection(host.roles)]
         return self.hosts().only(*names).for_daemons().apply(syslog.steps(self.site), name="rsyslog")
 
@@ -221,6 +224,8 @@ class MesosMasters(MesosChapter):
 
         An active check: it writes a line to each log.
         """
+        if not self.site.improvements.log_rotation:
+            return self.check("lines of each daemon reach its file", lambda: _NO_ROTATION)
         hosts = self.hosts().only(*(host.name for host in self.site.hosts if syslog.daemons(self.site, host)))
         hosts = with_systemd("log lines reach their files", hosts)
 

@@ -11,7 +11,7 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import with_digest
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
-from runbook.services.common.daemon.writing import declared_settings, own_settings, write
+from runbook.services.common.daemon.writing import declared_settings, found_settings, own_settings, write
 from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source, slave_flags
 from runbook.services.mesos.wrapper import LISTS
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
@@ -28,13 +28,14 @@ def desired_master(site: Site, host: HostParameters) -> DesiredSettings:
     master = site.mesos.master
     flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
     flags |= {"zk": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": master.log_dir}
-    return own_settings({**flags, "work_dir": master.work_dir, "cluster": site.mesos.cluster or None})
+    own = own_settings({**flags, "work_dir": master.work_dir, "cluster": site.mesos.cluster or None})
+    return own | found_settings(site, host, "mesos_master")
 
 
 def desired_slave(site: Site, host: HostParameters, *, docker: bool) -> DesiredSettings:
     """Return the flags of a slave that have parameters of their own (3.2). `docker`: whether Docker is installed."""
     flags = {"master": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": site.mesos.master.log_dir}
-    return own_settings({**flags, **slave_flags(site, host, docker=docker)})
+    return own_settings({**flags, **slave_flags(site, host, docker=docker)}) | found_settings(site, host, "mesos_slave")
 
 
 def written(site: Site, edits: Sequence[Edit], flags: Flags, *files: Step, with_url: bool = True) -> tuple[Step, ...]:
@@ -46,7 +47,8 @@ def written(site: Site, edits: Sequence[Edit], flags: Flags, *files: Step, with_
     directory = flags.source.directory
     missing = [] if directory in (f"/etc/{MASTER}", f"/etc/{SLAVE}") else [Directory(directory)]  # in Apache's package
     reads_url = with_url and (flags.names(ZK_FILE) or any(edit.text is None for edit in edits))
-    return (*(connection_file(site) if reads_url else ()), *write(edits, flags, [*lists, *missing, *files]))
+    url = connection_file(site, as_found=flags.names(ZK_FILE)) if reads_url else ()
+    return (*url, *write(edits, flags, [*lists, *missing, *files]))
 
 
 def daemon(

@@ -28,6 +28,8 @@ from runbook.services.common.daemon.znodes import MESOS
 from runbook.services.mesos.resources import show
 from runbook.services.mesos.wrapper import COMMON, DEFAULT_PORTS, LISTS, MesosWrapper, same_value, spellings_of
 from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_flags
+from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
 from runbook.steps import Absent, File
 from runbook.steps.files import put_away
@@ -113,7 +115,15 @@ def master_flags(site: Site, host: HostParameters) -> dict[str, str]:
     master = site.mesos.master
     flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
     flags |= {"zk": site.mesos_zk, "work_dir": master.work_dir, "log_dir": master.log_dir}
-    return flags | ({"cluster": site.mesos.cluster} if site.mesos.cluster else {}) | _reported(site, host, MASTER)
+    if site.mesos.cluster:
+        flags["cluster"] = site.mesos.cluster
+    return _with_found(flags, site, host, "mesos_master") | _reported(site, host, MASTER)
+
+
+def _with_found(flags: Mapping[str, str | None], site: Site, host: HostParameters, role: DaemonRole) -> dict[str, str]:
+    """Return the flags that are set, with the values that the daemon keeps as found."""
+    merged = {**flags, **found_flags(site, host.name, role)}
+    return {name: value for name, value in merged.items() if value is not None}
 
 
 def _reported(site: Site, host: HostParameters, program: str) -> dict[str, str]:
@@ -152,9 +162,9 @@ def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, 
 
 def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
     """Return the flags that a running slave must report, except `containerizers`, which depends on Docker."""
-    flags = {name: value for name, value in slave_flags(site, host, docker=True).items() if value is not None}
+    flags = slave_flags(site, host, docker=True) | {"master": site.mesos_zk, "log_dir": site.mesos.master.log_dir}
     del flags["containerizers"]
-    return flags | {"master": site.mesos_zk, "log_dir": site.mesos.master.log_dir} | _reported(site, host, SLAVE)
+    return _with_found(flags, site, host, "mesos_slave") | _reported(site, host, SLAVE)
 
 
 # differences

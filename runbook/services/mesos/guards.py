@@ -20,6 +20,7 @@ from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.forecast import Forecast, forecasts
 from runbook.services.mesos.reset import RESET, describe_loss, latest_path
 from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_flags
 from runbook.steps import Directory
 from runbook.steps.services import pending_paths, starts
 
@@ -40,7 +41,7 @@ def _configured(
         member = next(member for member in site.hosts if member.name == host)
         flags = seen_from(site, member, Flags.ask(flag_source(program, site), reachable.only(host))[host])
         needed = [
-            step for step in unless_refused(flags, lambda: settings(member, flags)) if type(step) is not Directory
+            step for step in unless_refused(flags, lambda: settings(member, flags)) if not isinstance(step, Directory)
         ]
         for step in needed:
             if isinstance(step, RefusedSettings):
@@ -82,6 +83,11 @@ class MasterGuard:
     def _has_settings(self, host: str, change: Change) -> CheckOutcome:
         if all(member.name != host for member in self.site.having("mesos_master")):
             return CheckOutcome(False, f"{host} does not have the role mesos_master", final=True)
+        quorum = found_flags(self.site, host, "mesos_master").get("quorum")
+        if quorum not in (None, str(self.site.quorum)):  # whether the others can spare it is judged by the majority
+            text = f"it keeps the quorum {quorum}, and the majority of the masters is {self.site.quorum}"
+            hint = "add the missing masters to `hosts`, or remove mesos_master.quorum from as_found"
+            return CheckOutcome(False, text, hint=hint, final=True)
         return _configured(self.site, self.hosts, host, self.settings, change, MASTER)
 
     def _can_roll_back(self, host: str) -> CheckOutcome:

@@ -48,6 +48,7 @@ from runbook.services.mesos.resources import parse_attributes
 from runbook.services.mesos.slave_tasks import ended_tasks
 from runbook.services.versions.order import UpgradeOrder
 from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_flags
 from runbook.site.ports import PortRanges
 from runbook.steps import Absent, File, Service
 from runbook.wording import plural
@@ -308,7 +309,9 @@ class _Offer:
         if entry is None:
             return cls(host.name, ["not registered"])
         ports, desired = entry.resources.ports, site.mesos.slave.ports
-        problems = [] if ports == desired else [f"it offers {ports}, expected {desired}"]
+        problems = []
+        if ports != desired and "resources" not in found_flags(site, host.name, "mesos_slave"):
+            problems.append(f"it offers {ports}, expected {desired}")
         flags = state["flags"] if state is not None else {}
         if not flags:
             warning = f"its port {site.mesos.slave.port} does not answer this machine"

@@ -257,15 +257,14 @@ def master_settings(
 
 def _master_files(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[Step, ...]:
     guarded: list[Step] = []
-    if any(edit.name in ("quorum", "work_dir") for edit in edits):
-        quorum, work_dir, desired = (
-            flags.value("quorum") or "",
-            flags.value("work_dir") or "",
-            site.mesos.master.work_dir,
-        )
-        quorum = quorum if quorum.isdecimal() else ""
-        guarded.append(Quorum(QUORUM_FILE, f"{site.quorum}\n", work_dir=work_dir or desired, in_force=quorum))
-        guarded.append(WorkDir(f"/etc/{MASTER}/work_dir", f"{desired}\n", in_force=work_dir))
+    values = {edit.name: edit.value for edit in edits if edit.value is not None}
+    if "quorum" in values:
+        quorum, work_dir = flags.value("quorum") or "", flags.value("work_dir") or site.mesos.master.work_dir
+        in_force = quorum if quorum.isdecimal() else ""
+        guarded.append(Quorum(QUORUM_FILE, f"{values['quorum']}\n", work_dir=work_dir, in_force=in_force))
+    if "work_dir" in values:
+        path = f"/etc/{MASTER}/work_dir"
+        guarded.append(WorkDir(path, f"{values['work_dir']}\n", in_force=flags.value("work_dir") or ""))
     return written(site, edits, flags, *guarded, with_url=with_url)
 
 

@@ -79,7 +79,7 @@ class RegistryChapter(ChapterWithApps):
     @property
     def dockers(self) -> Hosts:
         """The hosts that push to the registry and pull from it."""
-        return self.hosts("docker")
+        return trust.clients(self.hosts())
 
     # 7.1
 

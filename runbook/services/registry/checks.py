@@ -375,7 +375,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     rows.append(_disk_row(hosts, disk))
     if disk.evaluated and not disk.holds:  # the pulls prove a storage that is not a directory
         raise _RoundTripFailed(disk.text, disk.hint)
-    others = [other.name for other in hosts.having("docker") if other.name != host]
+    others = [other.name for other in trust.clients(hosts) if other.name != host]
     if not others:
         rows.append(("pull elsewhere", "", "– no other Docker host"))
         return digest
@@ -429,7 +429,7 @@ def pullable(hosts: Hosts) -> CheckOutcome:
     disk = on_disk(hosts, manifest, tag)
     if disk.evaluated and not disk.holds:
         return CheckOutcome(False, f"{manifest.repository}:{tag}: {disk.text}", hint=disk.hint)
-    members = sorted(hosts.having("docker"), key=lambda host: "registry" in host.roles)
+    members = sorted(trust.clients(hosts), key=lambda host: "registry" in host.roles)
     if not members:
         return CheckOutcome(False, "no host has the role docker", final=True)
     host = members[0].name

@@ -34,6 +34,7 @@ from runbook.services.docker.client import SETTINGS, DaemonState
 from runbook.services.docker.restart import QUERY
 from runbook.services.docker.steps import REGISTRY_DROP_IN
 from runbook.site import Site
+from runbook.site.as_found import TRUST
 from runbook.views.tables import Table
 
 KEY = "insecure-registries"
@@ -201,6 +202,19 @@ def judge(site: Site, trust: Trust, ca: bytes = b"") -> tuple[bool, str]:
     if trust.ca != sha256(ca):
         return False, "another CA is installed"
     return (False, "insecure: Docker does not verify the certificate") if insecurely else (True, "by the CA")
+
+
+def clients(hosts: Hosts) -> Hosts:
+    """Return the Docker hosts, without those that were found not to trust the registry at its address."""
+    found, dockers = hosts.site.as_found.get(TRUST, {}), hosts.having("docker")
+    if not found:
+        return dockers
+    return dockers.only(*(host.name for host in dockers if found.get(host.name) != absence(hosts.site)))
+
+
+def absence(site: Site) -> str:
+    """Return the value in `as_found` for such a host. It no longer matches once the registry moves, or gets TLS."""
+    return f"none at {site.registry_address} ({site.registry.security})"
 
 
 def table(site: Site, trusts_by_host: Mapping[str, Trust], ca: bytes = b"") -> Table:

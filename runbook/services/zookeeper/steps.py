@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -51,7 +51,12 @@ from runbook.steps.units import SafePaths
 
 @dataclass(frozen=True)
 class MyId(File):
-    """The file `myid`, which may also belong to the owner of its directory, or be a link to the right id."""
+    """The file `myid`, which may also belong to the owner of its directory, or be a link to the right id.
+
+    `is_optional`: the member runs alone, and then needs no id.
+    """
+
+    is_optional: bool = field(default=False, kw_only=True)
 
     @property
     def _directory(self) -> PathStatus:
@@ -64,6 +69,8 @@ class MyId(File):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host, step = host_of(state), self
         file = host.value(self._file)
+        if file is None and self.is_optional and host.as_found.accepts(self.label, "absent"):
+            return None
         if file is None or file.kind != "file":
             return super().plan(state, pending)
         desired = self._bytes.strip()
@@ -84,7 +91,7 @@ def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
 
     The document writes it to a directory that ZooKeeper does not read.
     """
-    return (MyId(myid_path(site), f"{host.myid}\n"),)
+    return (MyId(myid_path(site), f"{host.myid}\n", is_optional=len(site.having("zookeeper")) == 1),)
 
 
 @dataclass(frozen=True)
@@ -129,7 +136,9 @@ class Settings(EditedFile):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         host = host_of(state)
-        present, files = self.present(host), ConfigFiles(host, self.path, self.pid_file)
+        present, files = host.value(self._file), ConfigFiles(host, self.path, self.pid_file)
+        if present is not None and present.kind != "file":
+            self.present(host)  # raises
         config = ZooCfg.parse(present.data.removeprefix(BOM.encode("latin-1")) if present else b"")
         step = replace(
             self,
@@ -143,6 +152,7 @@ class Settings(EditedFile):
             step = step._without_members(config, files.dynamic)
         elif config.groups:
             self._check_groups(config)
+        step = step._without_found(host, present.data if present else b"", config)
         edit = step._edit(state, pending, config)
         if self.declared is None:
             return edit
@@ -151,6 +161,31 @@ class Settings(EditedFile):
             own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
             return replace(step, values=own, declared=None)._edit(state, pending, config)
         return edit
+
+    def _without_found(self, host: HostFacts, content: bytes, config: ZooCfg) -> Settings:
+        """Return the step without the keys that stay as found: left to ZooKeeper's default, or written another way."""
+        text = content.decode("latin-1").removeprefix(BOM)
+        right = self._right(text, dict((*self.values, *self.members)))
+
+        def stays(key: str, value: str) -> bool:
+            if not content or key in right or config.values.get(key, value) != value:
+                return False
+            current = "repeated or in another spelling" if key in config.values else "not set"
+            return host.as_found.accepts_instead(f"zoo.cfg: {key}", current, value)
+
+        step = replace(self, values=tuple(pair for pair in self.values if not stays(*pair)))
+        if len(self.members) == 1 and not config.servers and stays(*self.members[0]):
+            return replace(step, members=())
+        return step
+
+    def _right(self, text: str, desired: Mapping[str, str]) -> set[str]:
+        """Return the keys that occur once, with the desired meaning."""
+        lines, settings, right = natural_lines(text), tuple(parse_settings(text)), set()
+        for key, value in desired.items():
+            match [setting for setting in settings if setting.key == key]:
+                case [setting] if self._is_right(setting, value, "".join(lines[setting.first : setting.end])):
+                    right.add(key)
+        return right
 
     def _edit(self, state: str, pending: frozenset[str], config: ZooCfg) -> Change | None:
         """Plan the edit of the file. Going back to another list of members could split the ensemble."""
@@ -232,12 +267,7 @@ class Settings(EditedFile):
         lines, settings = natural_lines(text), tuple(parse_settings(text))
         desired = dict((*self.values, *self.members, *((("peerType", "observer"),) if self.observer else ())))
         current = {key: [setting for setting in settings if setting.key == key] for key in desired}
-        right = {
-            key
-            for key, value in desired.items()
-            if len(current[key]) == 1
-            and self._is_right(current[key][0], value, "".join(lines[current[key][0].first : current[key][0].end]))
-        }
+        right = self._right(text, desired)
         unwanted = [setting for setting in settings if self._is_unwanted(setting)]
         if right == desired.keys() and not unwanted and not before.startswith(BOM.encode("latin-1")):
             return before
@@ -260,7 +290,7 @@ class Settings(EditedFile):
     def _is_unwanted(self, setting: PropertyLine) -> bool:
         """Return whether to remove a setting: one declared as null, a stray voter, or `peerType` of an observer."""
         if self.declared and setting.key in self.declared.values:
-            return setting.key not in dict(self.values)
+            return self.declared.values[setting.key] is None and setting.key not in dict(self.values)
         if setting.key == "peerType":
             return self.observer is False and setting.value.lower() == "observer"
         if self.keep_servers or setting.key in dict(self.members) or not re.fullmatch(r"server\.\d+", setting.key):

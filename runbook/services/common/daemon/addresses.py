@@ -10,12 +10,14 @@ from dataclasses import replace
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import EndpointUnreachable, RunbookError
+from runbook.facts.files import PathStatus
 from runbook.remote.engine.fetching import host_facts
-from runbook.remote.engine.step import Step
+from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
+from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.protection import url_file, with_digest
 from runbook.services.common.machines import MachineReport, is_numeric, is_relative
 from runbook.site import HostParameters, Site
@@ -30,10 +32,24 @@ _machines: dict[tuple[Login, tuple[str, ...]], MachineReport] = {}
 _silent_until: dict[Login, float] = {}
 
 
-def connection_file(site: Site) -> tuple[Step, ...]:
-    """Return the steps for /etc/mesos/zk (1.1), the ZooKeeper URL that Mesos and Marathon read at start."""
+def connection_file(site: Site, *, as_found: bool = True) -> tuple[Step, ...]:
+    """Return the steps for /etc/mesos/zk (1.1), the ZooKeeper URL that Mesos and Marathon read at start.
+
+    `as_found`: an adopted host may keep another file, or none. It must not if a daemon is about to depend on the file.
+    """
     url = with_digest(site.mesos_zk, site.mesos.zk_digest)
-    return Directory("/etc/mesos"), url_file("/etc/mesos/zk", url, "mesos.zk_digest")
+    directory = _UrlDirectory("/etc/mesos") if as_found else Directory("/etc/mesos")
+    return directory, url_file(ZK_FILE, url, "mesos.zk_digest", as_found=as_found)
+
+
+class _UrlDirectory(Directory):
+    """The directory of /etc/mesos/zk. A host that stays without that file does not need it."""
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        host = host_of(state)
+        if host.value(PathStatus(self.path)) is None and host.as_found.accepts(f"file {ZK_FILE}", "absent"):
+            return None
+        return super().plan(state, pending)
 
 
 def ip_of(host: HostParameters) -> str:

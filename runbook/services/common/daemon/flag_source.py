@@ -122,6 +122,8 @@ class FlagSource(Packaging):
     znodes: Mapping[str, str]
     judged: frozenset[str]
     registered: frozenset[str] = frozenset()
+    detected: frozenset[str] = frozenset({"ip", "hostname", "LIBPROCESS_IP", "mesos_user"})
+    """Settings for which a daemon finds a value by itself. The checks of the chapters show whether it works."""
     shipped: Mapping[str, str] = field(default_factory=dict)
     """The values with which the package ships variables, by origin."""
     environment_files: tuple[str, ...] = ()

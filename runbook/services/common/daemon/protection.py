@@ -14,7 +14,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.errors import ServiceError, StepFailed
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import Secret, SecretReference
 from runbook.services.common.daemon.flags import Flags, FlagSource
@@ -140,11 +142,27 @@ def without_digest(text: str) -> str:
     return DIGEST.sub("", text)
 
 
-def url_file(path: str, url: str, parameter: str) -> Step:
-    """Return the step for a file that contains a `zk://` URL. `parameter`: the field with the URL's digest."""
+def url_file(path: str, url: str, parameter: str, *, as_found: bool = False) -> Step:
+    """Return the step for a file that contains a `zk://` URL. `parameter`: the field with the URL's digest.
+
+    `as_found`: an adopted host may keep another content, or stay without the file.
+    """
     if DIGEST.search(url):
-        return _PrivateUrl(path, ((".*", url),))
-    return _OpenUrl(path, f"{url}\n", parameter=parameter)
+        return _PrivateUrl(path, ((".*", url),), as_found)
+    return _OpenUrl(path, f"{url}\n", parameter=parameter, as_found=as_found)
+
+
+def _is_as_found(host: HostFacts, path: str, url: str) -> bool:
+    """Return whether a file lacks the line `url` as it did at the adoption. Other credentials are never accepted."""
+    file = host.value(FileText(path))
+    if file is None:
+        return host.as_found.accepts(f"file {path}", "absent")
+    if file.content is None or file.text == f"{url}\n" or DIGEST.findall(file.text) not in ([], DIGEST.findall(url)):
+        return False
+    current = " ".join(without_digest(file.text).split())
+    if current == without_digest(url):
+        current = "another spelling"
+    return host.as_found.accepts_instead(f"file {path}", current, DIGEST.sub("…@", url))
 
 
 def _keep_digest(path: str, parameter: str) -> StepFailed:
@@ -159,10 +177,13 @@ class _OpenUrl(File):
     """A URL without credentials. It does not replace one that has them."""
 
     parameter: str = ""
+    as_found: bool = False
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = self.present(host_of(state))
-        if present is not None and DIGEST.search(present.text):
+        if self.as_found and _is_as_found(host_of(state), self.path, self._bytes.decode().strip()):
+            return None
+        present = host_of(state).value(self._file)
+        if present is not None and present.kind == "file" and DIGEST.search(present.text):
             raise _keep_digest(self.path, self.parameter)
         return super().plan(state, pending)
 
@@ -172,10 +193,17 @@ class _PrivateUrl(Lines):
     """An existing file keeps the mode that its administrator chose; only root can read a new one."""
 
     lines: tuple[tuple[str, str], ...] = field(repr=False)
+    as_found: bool = False
 
     @property
     def label(self) -> str:
         return f"file {self.path}"
+
+    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        ((_, url),) = self.lines
+        if self.as_found and _is_as_found(host_of(state), self.path, url):
+            return None
+        return super().plan(state, pending)
 
     def script(self, change: Change) -> str:
         return self._write(change, "0600", "root:root") if change.observed == "absent" else super().script(change)

@@ -29,18 +29,16 @@ from runbook.services.common.daemon.costs import with_costs
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.hiding import hidden, shown
-from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.protection import with_digest, without_digest
 from runbook.services.common.daemon.settings import DesiredSettings, Setting
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.daemon.znodes import ZnodeFlag, refusal_of_cluster
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.site import HostParameters, Role, Site
-from runbook.site.declared import DECLARED_IN
+from runbook.site.as_found import found_flags
+from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.steps import Absent, Directory, File, Lines
 from runbook.steps.units import ReportOnlyStep
-
-_DETECTED = frozenset({"ip", "hostname", "LIBPROCESS_IP", "mesos_user"})
-"""Settings for which a daemon finds a value by itself. The checks of the chapters show whether it works."""
 
 _ONE_ASSIGNMENT = re.compile(r"""(?:'[^']*'|"(?:[^"\\]|\\.)*"|\$\([^()]*\)|\s#.*|(?!\s\w+=)[^'";&|\\])*""")
 """The rest of a line that assigns one variable, and does nothing else."""
@@ -73,6 +71,15 @@ class RefusedSettings(ReportOnlyStep):
 def own_settings(values: Mapping[str, str | None]) -> dict[str, Setting | None]:
     """Return the values of settings that have parameters of their own."""
     return {name: None if value is None else Setting(value, "the parameters") for name, value in values.items()}
+
+
+def found_settings(site: Site, host: HostParameters, role: DaemonRole) -> dict[str, Setting | None]:
+    """Return the settings that a daemon keeps as found, in place of `own_settings`. Raises SecretError."""
+    settings: dict[str, Setting | None] = {}
+    for name, value in found_flags(site, host.name, role).items():
+        digest = site.marathon.zk_digest if (role, name) == ("marathon", "zk") else site.mesos.zk_digest
+        settings[name] = None if value is None else Setting(with_digest(value, digest), "as_found")
+    return settings
 
 
 def declared_settings(source: FlagSource, site: Site, host: HostParameters) -> dict[str, Setting | None]:
@@ -196,7 +203,9 @@ def edits_for(desired: DesiredSettings, flags: Flags) -> tuple[Edit, ...]:
     values = {name: setting.value if setting else None for name, setting in desired.items()}
     values = {name: value for name, value in values.items() if value is None or not _is_excluded(name, flags)}
     for name in filter(source.znodes.__contains__, values):
-        url, upcoming = values[name] or "", flags.next_value(name) or ""
+        url, upcoming = values[name], flags.next_value(name) or ""
+        if url is None:  # as found: the start script takes it from ZK_FILE
+            continue
         is_written = without_digest(upcoming) != without_digest(url) and not _same(name, upcoming, url, flags)
         ZnodeFlag(flags, name, url).require_same(changes=is_written)
     edits: list[Edit] = []
@@ -209,6 +218,26 @@ def edits_for(desired: DesiredSettings, flags: Flags) -> tuple[Edit, ...]:
         if declared & {name, other} and name in after and after[name].value != "false" and other not in after:
             raise StepFailed(f"{source.unit} does not start with --{name} but without --{other}", "declare both")
     return tuple(edits)
+
+
+def is_satisfied(name: str, setting: Setting | None, flags: Flags) -> bool:
+    """Return whether a running daemon has a setting with a parameter of its own, so that no file must get it."""
+    running = flags.running_value(name)
+    if running is None:
+        return setting is None or _is_optional(name, setting.value, flags)
+    if setting is None:
+        return running == flags.source.implied.get(name)
+    is_fallback = name not in flags.upcoming and flags.next_value(name) == running
+    return _same(name, running, setting.value, flags) and not is_fallback
+
+
+def _is_optional(name: str, value: str, flags: Flags) -> bool:
+    """Return whether nothing would be written for a flag that the process lacks."""
+    default = flags.source.implied.get(name)
+    if default is not None:
+        return _same(name, default, value, flags)
+    is_excluded = any(other in flags.upcoming for other in flags.source.excluding(name))
+    return name in flags.source.detected and (is_excluded or not flags.uses_script)
 
 
 def _same(name: str, value: str, desired: str, flags: Flags) -> bool:
@@ -229,7 +258,7 @@ def _is_excluded(name: str, flags: Flags) -> bool:
         conflict = f"{flags.source.unit} does not start with both --{name} and --{other} ({setting.origin})"
         if current := flags.upcoming.get(name):
             raise StepFailed(f"{current.origin}: {conflict}", "remove one of them, then run this again")
-        if name not in _DETECTED:
+        if name not in flags.source.detected:
             raise StepFailed(conflict, f"remove --{other}, or manage this daemon without the runbook")
         return True
     return False
@@ -247,7 +276,7 @@ def _own_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
         if writable:
             runs_without = flags.launch.process is not None and name not in flags.effective
             return [] if value is not None and is_default and runs_without else [home]
-        return [] if is_default or name in _DETECTED else _moved(name, value, None, flags)
+        return [] if is_default or name in source.detected else _moved(name, value, None, flags)
     is_home = writable and current.origin.rstrip("/") == home.origin
     twice = {bool(flag.variable) for flag in flags.assigned if flag.name == name and _is_argument(flag, source)}
     if writable and len(twice) > 1:  # `FlagDirectory` names both places
@@ -258,7 +287,7 @@ def _own_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
         return [home] if is_home and _is_spelled_alike(home, current, flags) else []
     if writable and not is_home and flags.is_computed(name):
         running = flags.running_value(name)
-        if name in _DETECTED if running is None else _same(name, running, value, flags):
+        if name in source.detected if running is None else _same(name, running, value, flags):
             return []
     loses_digest = _digest(current.value) and not _digest(value)
     if is_home and not (loses_digest and home.text is None):  # a step guards the credentials in its own file

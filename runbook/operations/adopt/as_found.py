@@ -1,0 +1,112 @@
+"""The parameter `as_found`: what the hosts have where the other parameters would give them something else."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from runbook.errors import RunbookError
+from runbook.facts.as_found import AsFound, FirstReading
+from runbook.findings import Finding, Severity
+from runbook.operations.adopt.draft import ClusterHost, Draft
+from runbook.services.common.daemon.flag_source import ZK_FILE
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.settings import DesiredSettings
+from runbook.services.common.daemon.writing import is_satisfied, seen_from
+from runbook.services.marathon import steps as marathon
+from runbook.services.mesos.configuration import desired_master, desired_slave
+from runbook.site import HostParameters, Site
+from runbook.site.as_found import FLAGS, displaced, flag_entry, found_on
+from runbook.site.declared import DaemonRole
+
+_RISKS = {
+    "time of ": ("a file is newer than its daemon", "review the file: the daemon's next start activates it"),
+    "enablement of ": ("a reboot would change which daemons run", "remove that entry from as_found, and apply"),
+}
+"""The cause and the hint for entries that deserve a warning, by the beginning of their names."""
+
+
+def keep_flags(draft: Draft, site: Site) -> None:
+    """Add the flags of the running daemons that the parameters of `site` would change. Report those that wait."""
+    for host in draft.hosts:
+        parameters = site.host(host.name)
+        for role, flags in _running(host):
+            try:
+                desired = _desired(site, parameters, role)
+            except RunbookError:  # a missing secret or an unknown address, which the comparison of the steps reports
+                continue
+            flags = seen_from(site, parameters, flags)
+            for name, setting in desired.items():
+                if not is_satisfied(name, setting, flags):
+                    _add(draft, flag_entry(role, name), host.name, _in_force(flags, name))
+            if waiting := _waiting(flags):
+                evidence = f"{role}: the next start changes {', '.join(waiting)}"
+                hint = "the parameters have the running value: undo that edit, or read the plan before an apply"
+                draft.findings.append(Finding(host.name, "a setting is not in force", evidence, hint, Severity.WARNING))
+
+
+def drop_displaced(draft: Draft, site: Site) -> None:
+    """Remove the parameters that would have no effect beside `as_found`."""
+    for field, _ in displaced(site):
+        *sections, name = field.split(".")
+        data = draft.data
+        for section in sections:
+            data = data.get(section, {})
+        data.pop(name, None)
+
+
+def first_readings(draft: Draft, site: Site) -> dict[str, AsFound]:
+    """Return for each host what collects its entries while steps are planned. Files that wait are not accepted."""
+    readings: dict[str, AsFound] = {}
+    for host in draft.hosts:
+        daemons = host.survey.daemons.values() if host.survey else ()
+        waiting = [f"/{name}" for daemon in daemons for name in daemon.waiting_drop_ins]
+        if any(flags.source.znodes.keys() & _waiting(flags) for _, flags in _running(host)):
+            waiting.append(f"file {ZK_FILE}")
+        readings[host.name] = FirstReading(found_on(site, host.name), waiting)
+    return readings
+
+
+def keep_readings(draft: Draft, readings: Mapping[str, AsFound]) -> None:
+    """Add the entries of `first_readings`, and a warning for each that is a risk."""
+    for host, reading in readings.items():
+        for name, value in reading.entries.items():
+            _add(draft, name, host, value)
+    for name, values in draft.data.get("as_found", {}).items():
+        for prefix, (cause, hint) in _RISKS.items():
+            if name.startswith(prefix):
+                draft.findings.append(Finding(", ".join(values), cause, name, hint, Severity.WARNING))
+
+
+def _add(draft: Draft, name: str, host: str, value: str | None) -> None:
+    draft.data.setdefault("as_found", {}).setdefault(name, {})[host] = value
+
+
+def _running(host: ClusterHost) -> Iterator[tuple[DaemonRole, Flags]]:
+    """Yield the daemons whose process shows its flags."""
+    for role in FLAGS:
+        flags = host.daemon(role).flags
+        if role in host.roles and flags is not None and flags.running:
+            yield role, flags
+
+
+def _desired(site: Site, host: HostParameters, role: DaemonRole) -> DesiredSettings:
+    if role == "mesos_master":
+        return desired_master(site, host)
+    if role == "mesos_slave":
+        return desired_slave(site, host, docker="docker" in host.roles)
+    return marathon.desired(site, host)
+
+
+def _in_force(flags: Flags, name: str) -> str | None:
+    """Return the value of the process; None if it has none, or one that the start script supplies by itself."""
+    running = flags.running_value(name)
+    if not running or (name not in flags.upcoming and flags.next_value(name) == running):
+        return None
+    return without_digest(running)
+
+
+def _waiting(flags: Flags) -> list[str]:
+    """Return the flags with parameters of their own whose files differ from the process."""
+    upcoming = (flag for name, flag in flags.upcoming.items() if name in flags.source.own and flag.is_known)
+    return [flag.name for flag in upcoming if flags.in_force(flag) is False]
