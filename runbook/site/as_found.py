@@ -34,6 +34,7 @@ FLAGS: Mapping[DaemonRole, Mapping[str, tuple[str, ...]]] = {
     },
 }
 """The flags that the runbook derives from parameters, each with the parameters that serve nothing but that flag."""
+FLAG_PARAMETERS = tuple(field for flags in FLAGS.values() for fields in flags.values() for field in fields)
 
 TRUST = "trust in the registry"
 

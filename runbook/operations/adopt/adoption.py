@@ -25,6 +25,7 @@ from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.site import ROLES, Role, Site
+from runbook.site.as_found import FLAG_PARAMETERS
 
 NOT_COMPARED = "not compared with the parameters"
 ENTRIES = ("apps", "artifacts", "images")
@@ -158,7 +159,10 @@ def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
                 raise RunbookError(message, "write the parameters by hand: `runbook init` has an example") from error
             for problem in removed:
                 evidence = f"{problem.field}: {problem.message}"
-                draft.findings.append(Finding("", "a value that parameters cannot express", evidence, problem.hint))
+                if not any(
+                    name.removeprefix("mesos.") in problem.field for name in FLAG_PARAMETERS
+                ):  # `as_found` gets these
+                    draft.findings.append(Finding("", "a value that parameters cannot express", evidence, problem.hint))
 
 
 def _removed_cause(data: Section, problem: Problem) -> bool:

@@ -6,6 +6,7 @@ The steps are planned in mode `verify`, which changes nothing.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cache, partial
 
 from runbook.errors import RunbookError
@@ -31,6 +32,7 @@ from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.running import running_members
 from runbook.site import HostParameters, Role, Site
 from runbook.site.as_found import TRUST
+from runbook.steps import Directory
 
 _BAD = (*DIFFERING, Status.FAILED)
 
@@ -101,8 +103,14 @@ def _calls(
             return ()
         return registry.trust_steps(site, current, Mode.VERIFY)
 
+    def log_files() -> ApplyResult:
+        logging = hosts.only(*compared(*syslog.ROLES))
+        if site.improvements.log_rotation:
+            return logging.apply(syslog.steps(site))
+        # Only for `as_found`: the directory keeps its mode and owner when the rotation is switched on.
+        return replace(logging.apply([Directory(site.syslog.log_dir)]), results=())
+
     trusts = cache(lambda: trust.of(having("docker"), site.registry_address or ""))
-    logging = compared(*syslog.ROLES)
     yield "1.1", lambda: hosts.only(*compared(*CONNECTION_ROLES)).apply(connection_file(site))
     yield "2.2.1", on("zookeeper", lambda host: zookeeper.identity(site, host))
     yield "2.2.2", on("zookeeper", lambda host: zookeeper.settings(site, host))
@@ -112,8 +120,7 @@ def _calls(
     for section, names in mesos.SECTIONS.items():
         yield section, daemons("mesos_master", partial(mesos.master_settings, site, names=names))
     yield "2.2.6", daemons("mesos_master", partial(mesos.master_start, site))
-    if site.improvements.log_rotation:
-        yield "2.2.7", lambda: hosts.only(*logging).apply(syslog.steps(site))
+    yield "2.2.7", log_files
     yield "3.1", on("mesos_slave", mesos.install(site))
     if compared("mesos_slave"):
         yield "3.2", lambda: slaves.roll_out(site, having("mesos_slave"))

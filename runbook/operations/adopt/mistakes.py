@@ -33,12 +33,8 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             yield host, "5: the slave runs no Docker tasks", f"its containerizers are {containerizers}", hint
         if (slave.flag("work_dir") or DEFAULT_WORK_DIR) == DEFAULT_WORK_DIR:
             evidence = f"it uses {DEFAULT_WORK_DIR}, where systemd-tmpfiles removes files while tasks run"
-            hint = "run chapter 3, which sets it; that ends the slave's tasks"
+            hint = "remove mesos_slave.work_dir from as_found, and apply; that ends the slave's tasks"
             yield host, "3.2: the slave has no work_dir", evidence, hint
-    for host, marathon in _changeable(draft, "marathon").items():
-        if not marathon.variable("LIBPROCESS_IP"):
-            evidence = "LIBPROCESS_IP is not set: the masters may get a loopback address"
-            yield host, "4.2: Marathon has no address for the masters", evidence, "run chapter 4, which sets it"
     for host, survey in draft.having("registry").items():
         if not (survey.containers.registry or {}).get("delete_enabled"):
             evidence = "the first of the two commands `docker run --name registry` was used"

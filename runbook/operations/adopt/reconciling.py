@@ -58,7 +58,7 @@ def _address(host: ClusterHost, survey: HostSurvey) -> Iterator[Finding]:
     for unit, daemon in survey.daemons.items():
         if own and daemon.running and (ip := daemon.flag("ip")) in survey.machine.addresses and ip != own:
             evidence = f"{unit} listens on {ip}, but the host's address is {host.address}"
-            hint = f"make SSH to {ip} work (route, known_hosts), and use that address: a rollout would move the daemon"
+            hint = f"make SSH to {ip} work (route, known_hosts), and use that address"
             yield Finding(host.name, "a daemon uses another interface", evidence, hint)
 
 
@@ -66,7 +66,7 @@ def _quorum(host: ClusterHost, survey: HostSurvey, masters: int) -> Iterator[Fin
     quorum, majority = survey.daemon(MASTER).flag("quorum"), masters // 2 + 1
     if survey.runs("mesos_master") and quorum not in (None, str(majority)):
         evidence = f"its quorum is {quorum}, and the majority of the masters found is {majority} of {masters}"
-        hint = "if a master is stopped, add its host and role before a rollout, which would change the quorum"
+        hint = "if a master is stopped, add its host and role; until they fit, no master is restarted"
         yield Finding(host.name, "the quorum does not fit the masters", evidence, hint)
 
 
@@ -74,5 +74,5 @@ def _urls(discovery: Discovery, host: ClusterHost, survey: HostSurvey) -> Iterat
     for name in survey.clients_of:
         if not any(map(discovery.is_member, survey.meanings(name))):
             evidence = f"its URL of ZooKeeper has {name}, which is not among {_LISTS['zookeeper']}"
-            hint = "check whether that is a proxy or a former member: a rollout writes the members into the URL"
+            hint = "check whether that is a proxy or a former member"
             yield Finding(host.name, _DIFFERS, evidence, hint, Severity.WARNING)

@@ -234,6 +234,11 @@ class Transition:
                 )
             if self.joining("zookeeper") == new:
                 yield "no member of ZooKeeper stays", "replace the members in two runs"
+        for role, entries in _FOLLOW_THE_MEMBERS.items():
+            kept = [name for name in entries if any(self.site.as_found.get(name, {}).values())]
+            if kept and self.changes(role):
+                message = f"as_found keeps {', '.join(kept)}, which must follow the hosts with the role {role}"
+                yield message, "remove that from both files, and apply the previous one first"
         joining, leaving = len(self.joining("mesos_master")), len(self.leaving("mesos_master"))
         if joining and leaving and joining != leaving:
             yield "masters are replaced and their number changes", "do one after the other, in two runs"
@@ -243,6 +248,12 @@ class Transition:
             except StepFailed as error:
                 yield error.message, error.hint or ""
 
+
+_FOLLOW_THE_MEMBERS: dict[Role, tuple[str, ...]] = {
+    "zookeeper": ("mesos_master.zk", "mesos_slave.master", "marathon.master", "marathon.zk"),
+    "mesos_master": ("mesos_master.quorum",),
+}
+"""The entries of `as_found` whose values would be wrong after the hosts with a role have changed."""
 
 _ACTIONS: dict[Role, tuple[str, str]] = {
     "zookeeper": ("copies the data from the leader", "stopped; its data is set aside and its myid removed"),
