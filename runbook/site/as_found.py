@@ -66,13 +66,18 @@ def found_flags(site: SiteParameters, host: str, role: DaemonRole) -> dict[str, 
     return {flag: entries[flag_entry(role, flag)] for flag in FLAGS[role] if flag_entry(role, flag) in entries}
 
 
-def displaced(site: SiteParameters) -> Iterator[tuple[str, str]]:
-    """Yield each parameter that has no effect because all hosts keep its flag, and the name of that entry."""
-    for role, flags in FLAGS.items():
-        for flag, fields in flags.items():
-            name = flag_entry(role, flag)
-            if name in site.as_found and all(host.name in site.as_found[name] for host in site.having(role)):
-                yield from ((field, name) for field in fields)
+def displaced(site: SiteParameters) -> Iterator[tuple[Location, str]]:
+    """Yield each place of the file where a value would have no effect, and the entry that keeps its flag."""
+    for name in filter(_FLAG_ROLES.__contains__, site.as_found):
+        role, keeping = _FLAG_ROLES[name], site.as_found[name]
+        for field in FLAGS[role][name.partition(".")[2]]:
+            section, *rest = field.split(".")
+            if all(host.name in keeping for host in site.having(role)):
+                yield (section, *rest), name
+            for position, host in enumerate(site.hosts):
+                if host.name in keeping:
+                    yield ("hosts", position, "overrides", field), name
+                    yield ("hosts", position, *rest), name
 
 
 def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:

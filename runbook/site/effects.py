@@ -34,6 +34,9 @@ def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Proble
     for field, cause, remedy in _unused(site):
         if file.gives(field):
             yield file.problem(field, f"no effect, because {cause}", f"{remedy}, or remove it")
+    for place, entry in displaced(site):
+        if place in file.lines:
+            yield file.problem(place, f"no effect, because as_found has {entry}", "edit or remove that entry")
     for name in site.artifacts.keys() - {site.marathon.artifact, site.zookeeper.artifact}:
         hint = "name it in marathon.artifact or zookeeper.artifact, or remove it"
         yield file.problem(("artifacts", name), "no effect, because no chapter installs it", hint)
@@ -59,8 +62,6 @@ def _unused(site: SiteParameters) -> Iterator[tuple[str, str, str]]:
         users = [host for host in site.hosts if uses(host, name)]
         if users and all(name in host.overrides for host in users):
             yield name, "every host that uses it overrides it", "remove the override of a host"
-    for field, entry in displaced(site):
-        yield field, f"as_found has {entry} for every host", "remove that entry"
     if site.ssh.become_password and all(host.ssh.become != "sudo" for host in site.hosts):
         yield "ssh.become_password", "no host uses sudo", "set ssh.become: sudo"
     if site.registry.tls and site.registry.security != "tls":

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 from runbook.errors import RunbookError
 from runbook.facts.as_found import AsFound, FirstReading
 from runbook.findings import Finding, Severity
-from runbook.operations.adopt.draft import ClusterHost, Draft
+from runbook.operations.adopt.draft import ClusterHost, Draft, Location
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import without_digest
@@ -47,12 +48,19 @@ def keep_flags(draft: Draft, site: Site) -> None:
 
 def drop_displaced(draft: Draft, site: Site) -> None:
     """Remove the parameters that would have no effect beside `as_found`."""
-    for field, _ in displaced(site):
-        *sections, name = field.split(".")
-        data = draft.data
-        for section in sections:
-            data = data.get(section, {})
-        data.pop(name, None)
+    for place, _ in displaced(site):
+        _remove(draft.data, place)
+
+
+def _remove(data: Any, place: Location) -> None:
+    """Remove a value if it is there, and the sections that this leaves empty."""
+    key, rest = place[0], place[1:]
+    if isinstance(data, dict) and key not in data:
+        return
+    if rest:
+        _remove(data[key], rest)
+    if not rest or not data[key]:
+        del data[key]
 
 
 def first_readings(draft: Draft, site: Site) -> dict[str, AsFound]:

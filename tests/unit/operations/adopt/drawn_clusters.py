@@ -9,6 +9,7 @@ from typing import Any
 from container_hosts import with_containers
 from model_daemons import LATER, install_marathon, install_mesos, start, write_unit
 from model_host import ModelHost
+from model_mesos import MesosHost
 from model_system import networked
 
 from runbook.facts.system import HelpText
@@ -54,8 +55,7 @@ class DrawnCluster:
         return f"zk://{','.join(f'{member}:2181' for member in members)}{path}"
 
     def _host(self, name: str, address: str) -> ModelHost:
-        model = networked(with_containers(images={}), address)
-        model.name = name
+        model = networked(MesosHost(name, given=with_containers(images={}).given), address)
         model.given[HelpText] = USAGE
         model.install("docker-engine", self._draw("docker", "1.11.1-1.el7.centos", "1.11.2-1.el7.centos"))
         write_unit(model, "docker", "ExecStart=/usr/bin/dockerd", package="docker-engine")
@@ -64,7 +64,9 @@ class DrawnCluster:
         if (end := self._draw("/etc/mesos/zk", "\n", "\n", "", None)) is not None:
             model.write("/etc/mesos/zk", self._url("/mesos") + end)
         logs = self._draw("logs", {"LOGS": "/var/log/mesos"}, {"LOGS": "/data/logs/"}, {})
-        self._mesos(model, "mesos-slave", "master", self._slave_flags(address), logs)
+        slave = self._slave_flags(address)
+        self._mesos(model, "mesos-slave", "master", slave, logs)
+        model.register(f"slave-of-{name}", (slave["work_dir"] or "/tmp/mesos").rstrip("/"))
         if address in self._members:
             self._zookeeper(model, address)
             self._mesos(model, "mesos-master", "zk", self._master_flags(address), logs)
