@@ -218,15 +218,13 @@ def _ports(draft: Draft) -> None:
         for name in names:
             draft.override(name, "mesos.slave.ports", rest)
         evidence = f"{ports}: Mesos offers ports to tasks without checking whether they are free"
-        hint = f"let chapter 3 change the ports of the slaves to {rest}"
-        draft.findings.append(Finding(", ".join(names), "3.3: slaves offer the ports of services", evidence, hint))
+        hint = f"write ports:{rest} in mesos_slave.resources of as_found, and apply; that ends the slaves' tasks"
+        cause = "3.3: slaves offer the ports of services"
+        draft.findings.append(Finding(", ".join(names), cause, evidence, hint, Severity.WARNING))
     _share_ports(draft)
     if closed := public - defaults.open_ports:
         draft.data["open_ports"] = str(defaults.open_ports | closed)
         draft.notes[("open_ports",)] = "all ports in use: compare them with the firewall"
-        evidence = f"{closed}; the document opens {defaults.open_ports} only"
-        hint = "make sure that the firewall opens them, or change them"
-        draft.findings.append(Finding("", "2.2.5, 3.3: other ports in use", evidence, hint, Severity.WARNING))
 
 
 def _share_ports(draft: Draft) -> None:

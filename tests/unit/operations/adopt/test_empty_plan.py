@@ -23,7 +23,6 @@ from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.survey import HostSurvey
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
-from runbook.remote.results import StepResult
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http.client import Endpoint
 from runbook.services.docker.chapter import DockerHosts
@@ -52,7 +51,8 @@ class Adopted:
     def site(self) -> Site:
         return Site.parse(yaml.safe_dump(self.data, sort_keys=False), PATH)
 
-    def differences(self, mode: str = "plan") -> list[StepResult]:
+    def differences(self, mode: str = "plan") -> dict[tuple[str, str], str]:
+        """Return the status, summary and diff of each step that is not ok, by host and label."""
         hosts, results = Hosts.of(self.site, mode=mode), []
         for kind, names in SECTIONS.items():
             chapter = kind.included(hosts)
@@ -62,7 +62,8 @@ class Adopted:
                 except ApplyFailed as error:
                     results += error.result
         assert {result.host for result in results} == {host.name for host in hosts}
-        return [result for result in results if result.status is not Status.OK]
+        others = [result for result in results if result.status is not Status.OK]
+        return {(other.host, other.step): f"{other.status}: {other.summary}\n{other.diff}" for other in others}
 
 
 @pytest.fixture
@@ -94,7 +95,7 @@ def adopt(monkeypatch: pytest.MonkeyPatch):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_plan_is_empty(adopt, seed: int) -> None:
     adopted = adopt(DrawnCluster(seed))
-    assert adopted.differences("plan") == []
-    assert adopted.differences("verify") == []
+    assert adopted.differences("plan") == {}
+    assert adopted.differences("verify") == {}
     assert [finding for finding in adopted.findings if finding.severity is Severity.PROBLEM] == []
     assert adopted.site.without_effect() == []
