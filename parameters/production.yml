@@ -154,6 +154,7 @@ mysql:
   database: BucketList # the value of MYSQL_DATABASE; the image ignores MYSQL_DB of the document
   volume: /opt/mysql # on the host; the document has none and loses the data with the container
   binary_log_days: null # write a binary log into `volume`, and keep it for this many days; null: as the image does
+  definition: null # an inherited app as `adopt` writes it, with $mysql.NAME for a parameter; null: the runbook's own app
   host: node1 # the slave that stores the data; default null: the first slave of this file
 
 # (7) The private registry.

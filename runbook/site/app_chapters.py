@@ -29,9 +29,12 @@ def is_demonstration(name: str, app: Mapping[str, Any]) -> bool:
 
 
 def demonstrates(site: Site, name: str) -> bool:
-    """Return whether the parameters declare the demonstration `name`, in a form that its chapter can run."""
+    """Return whether the parameters declare the demonstration `name`, in a form that its chapter can run.
+
+    Without `improvements.drills` it is an own app like any other.
+    """
     app = site.apps.get(name)
-    if app is None or site.app_needs(name) or _is_from_registry(site, app):
+    if app is None or not site.improvements.drills or site.app_needs(name) or _is_from_registry(site, app):
         return False
     return is_demonstration(name, app)
 

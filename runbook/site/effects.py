@@ -37,6 +37,7 @@ def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Proble
     for place, entry in displaced(site):
         if place in file.lines:
             yield file.problem(place, f"no effect, because as_found has {entry}", "edit or remove that entry")
+    yield from unknown_in_apps([Declaration("", site.mysql.definition or {}, file, ("mysql", "definition"), False)])
     for name in site.artifacts.keys() - {site.marathon.artifact, site.zookeeper.artifact}:
         hint = "name it in marathon.artifact or zookeeper.artifact, or remove it"
         yield file.problem(("artifacts", name), "no effect, because no chapter installs it", hint)

@@ -19,11 +19,17 @@ from runbook.site import app_fields, apps, as_found
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
-from runbook.site.files import UPLOADS, undeclared
+from runbook.site.files import UNKNOWN_SHA256, UPLOADS, undeclared
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
-from runbook.site.schema import MYSQL_DOES_NOT_START, AppDefinition, HostParameters, SiteParameters
-from runbook.site.values import shortened
+from runbook.site.schema import (
+    MYSQL_DOES_NOT_START,
+    MYSQL_SYSTEM_DATABASES,
+    AppDefinition,
+    HostParameters,
+    SiteParameters,
+)
+from runbook.site.values import shortened, why_unversioned
 from runbook.site.yaml_source import Location, ParameterFile, as_location
 from runbook.wording import plural
 
@@ -435,6 +441,18 @@ def uploads_are_declared(site: SiteParameters, file: ParameterFile) -> Iterator[
             yield field, *undeclared(section, declared, name)
 
 
+@rule()
+def archives_have_a_version(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    """An image without an archive is never loaded, so it keeps the name under which it runs."""
+    images = file.data.get("images")  # `site` lacks all images if one is refused
+    for key, image in images.items() if isinstance(images, dict) else ():
+        place = ("images", key, "tag")
+        if not isinstance(image, dict) or not isinstance(image.get("tag"), str) or place in file.refused:
+            continue
+        if image.get("sha256") != UNKNOWN_SHA256 and (problem := why_unversioned(image["tag"])):
+            yield place, *problem
+
+
 @rule("mysql.host", "hosts.name", "hosts.roles")
 def mysql_runs_on_a_slave(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     slaves = [host.name for host in site.having("mesos_slave")]
@@ -455,7 +473,8 @@ def mysql_instances_do_not_collide(site: Site, file: ParameterFile) -> Iterator[
     if mysql.instances > 1 and mysql.host_port:
         message = f"{mysql.instances} instances cannot share the port {mysql.host_port} of one host (section 6.3)"
         yield "mysql.host_port", message, "set 0: Mesos assigns a port to each"
-    if mysql.host_port and mysql.host_port not in ranges:
+    # An inherited app may use a reserved port. A deployment checks what the slave really offers.
+    if mysql.host_port and mysql.host_port not in ranges and mysql.definition is None:
         message = f"{mysql.host_port} is outside mesos.slave.ports {ranges}: no offer contains it (section 6.3)"
         yield "mysql.host_port", message, "set 0, or a port within these ranges"
 
@@ -467,7 +486,7 @@ def mysql_starts(site: SiteParameters, file: ParameterFile) -> Iterator[Violatio
         yield "mysql.mem", message, "set 1024, as in the document"
     if site.mysql.user == "root":
         yield "mysql.user", "root always exists, with root_password", "choose another name"
-    if site.mysql.database.lower() in ("mysql", "information_schema", "performance_schema", "sys"):
+    if str(site.mysql.database).lower() in MYSQL_SYSTEM_DATABASES:
         message = f"{site.mysql.database} is a system database of MySQL"  # (6.4.1)
         yield "mysql.database", message, "choose another name"
 

@@ -45,7 +45,7 @@ from runbook.site.values import (
     FlagName,
     HostPath,
     Identifier,
-    ImageTag,
+    ImageName,
     KeepCount,
     KeyFile,
     LastingPath,
@@ -435,6 +435,7 @@ class DockerParameters(Parameters):
 
 MYSQL_DOES_NOT_START = 128
 """MB of memory with which MySQL does not start (6.3)."""
+MYSQL_SYSTEM_DATABASES = ("mysql", "information_schema", "performance_schema", "sys")
 
 
 class MySqlParameters(Parameters):
@@ -448,18 +449,21 @@ class MySqlParameters(Parameters):
     container_port: Port = 3306  # of the server in its container
     # 0: Mesos assigns a port from `mesos.slave.ports`, as 6.3 recommends
     host_port: Annotated[int, Field(strict=True, ge=0, le=65535)] = 0
-    user: Identifier = "test"  # the user of the database
+    user: Identifier | None = "test"  # the user of the database
     # the password of `user`; the document writes both passwords into the app definition
-    password: SecretReference = SecretReference("env:RUNBOOK_MYSQL_PASSWORD")
-    root_password: SecretReference = SecretReference("env:RUNBOOK_MYSQL_ROOT_PASSWORD")  # the password of root
+    password: SecretReference | None = SecretReference("env:RUNBOOK_MYSQL_PASSWORD")
+    root_password: SecretReference | None = SecretReference("env:RUNBOOK_MYSQL_ROOT_PASSWORD")  # the password of root
     # the value of MYSQL_DATABASE. The document sets MYSQL_DB, which the image ignores: no database is created.
-    database: Identifier = "BucketList"
+    database: Identifier | None = "BucketList"
     # the data directory on the host. The document has none and loses the data with the container.
-    volume: LastingPath = "/opt/mysql"
+    volume: LastingPath | None = "/opt/mysql"
     # the slave that stores the data and therefore runs the task; null: the first slave of the file
     host: Slug | None = None
     # write a binary log into `volume`, and keep it for this many days; null: as the image does
     binary_log_days: Annotated[int, Field(strict=True, ge=1, le=99)] | None = None
+    # the app in Marathon, in which $mysql.NAME stands for a parameter; `user`, `password`, `database` and `volume` then
+    # have no default. null: the runbook's own app
+    definition: dict[str, JsonValue] | None = None
 
 
 # chapters 7 and 8: the registry and its web UI
@@ -510,7 +514,7 @@ class RegistryWebParameters(Parameters):
 class ImageParameters(Parameters):
     """A Docker image that is copied to the hosts as an archive of `docker save` (5.3)."""
 
-    tag: ImageTag  # the image, with an explicit version
+    tag: ImageName  # the image; with an explicit version, unless `sha256` is all zeros
     file: LocalPath  # the archive
     sha256: Sha256  # the SHA-256 of the file
 

@@ -15,7 +15,7 @@ from runbook import secrets
 from runbook._released.site import AppsByKey, SiteApprovals
 from runbook.errors import ParameterError, Problem, SecretError
 from runbook.secrets import SecretReference
-from runbook.site import files, overrides, rules
+from runbook.site import files, mysql_additions, mysql_definition, overrides, rules
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
 from runbook.site.effects import unknown_in_apps, without_effect
 from runbook.site.errors import did_you_mean, record_errors
@@ -83,9 +83,12 @@ class Site(SiteParameters):
         checked = (overrides.checked(host, location, file) for location, host in rules.located_hosts(site, file))
         site = site.model_copy(update={"hosts": tuple(checked)})
         declared = apps_of(site, file)
+        mysql = mysql_definition.completed(site.mysql, file)
+        if not mysql_definition.is_refused(file):
+            file.problems += [file.problem(*item) for item in mysql_additions.obstacles(mysql, site.improvements)]
         if problems := {*file.problems, *declared.problems, *rules.violations(site, file)}:
             raise ParameterError(problems)
-        return site._completed(file, declared)
+        return site.model_copy(update={"mysql": mysql})._completed(file, declared)
 
     @model_validator(mode="before")
     @classmethod
@@ -162,13 +165,16 @@ class Site(SiteParameters):
         return self._file.problem(field, message, hint)
 
     def lacking(self, chapter: str, roles: Iterable[Role]) -> list[Problem]:
-        """Return a problem for each role that a chapter needs and that no host has."""
-        hint = "give the role to a host, or leave the chapter out (--chapters)"
-        return [
+        """Return a problem for each role of a chapter that no host has, or for chapter 6 without MySQL's image."""
+        hint, needed = "give the role to a host, or leave the chapter out (--chapters)", list(roles)
+        problems = [
             self._file.problem("hosts", f"no host has the role {role}, which chapter {chapter} is about", hint)
-            for role in roles
+            for role in needed
             if not self.having(role)
         ]
+        if not problems and chapter == "6" and "marathon" in needed and self.mysql.image not in self.images:
+            return [self._file.problem("images", *files.undeclared("images", self.images, self.mysql.image))]
+        return problems
 
     def without_effect(self) -> list[Problem]:
         """Return a warning for each parameter of the file that has no effect with its other values."""
@@ -372,6 +378,8 @@ class Site(SiteParameters):
         """Return the parameters as JSON-like data for records: with references to secrets, and never a secret."""
         data = self.model_dump(mode="json")
         data["apps"] = {key: masked_app(app) for key, app in data["apps"].items()}
+        if self.mysql.definition:
+            data["mysql"]["definition"] = masked_app(data["mysql"]["definition"])
         data["own"] = secrets.mask_data(data["own"])  # only the models of their chapters know what is secret there
         masked: dict[str, Any] = secrets.redact_data(data)
         return masked

@@ -18,6 +18,7 @@ from runbook.errors import ParameterError, Problem
 from runbook.paths import read_regular
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import ArtifactParameters, SiteParameters
+from runbook.site.values import with_tag
 from runbook.site.yaml_source import ParameterFile
 
 CONTENTS = "contents.json"
@@ -99,7 +100,7 @@ class Software(msgspec.Struct, frozen=True):
     def image(self, tag: str) -> SavedImageArchive | None:
         """Return the image with a tag."""
         name = re.sub(r"^docker\.io/(library/)?", "", tag)
-        return next((saved for saved in self.contents.images if saved.tag == name), None)
+        return next((saved for saved in self.contents.images if saved.tag == with_tag(name)), None)
 
     def lacks(self, name: str, version: str | None) -> tuple[str, str]:
         """Return message and hint for a package that is not there."""

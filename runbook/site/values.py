@@ -160,17 +160,33 @@ PERIOD = r"(\d{1,4}[ymwdhH])+"
 PERIOD_HINT = "write years, months, weeks, days and hours as y, m, w, d and h, for instance 2d or 1y6m"
 
 
-def _image_tag(text: str) -> str:
+def _image_name(text: str) -> str:
     component = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
     domain = r"(?:[A-Za-z0-9.-]+:\d+/|[A-Za-z0-9-]+\.[A-Za-z0-9.-]+/)?"
-    parts = re.fullmatch(rf"{domain}{component}(?:/{component})*(?::(\w[\w.-]{{0,127}}))?", text, re.ASCII)
-    if parts is None:
+    version = r"(?::\w[\w.-]{0,127})?(?:@sha256:[0-9a-f]{64})?"
+    if not re.fullmatch(rf"{domain}{component}(?:/{component})*{version}", text, re.ASCII):
         raise refusal(f"{text!r} is not the name of an image", "write NAME:TAG, for instance registry:2.3.0")
-    if parts[1] in (None, "latest"):
-        raise refusal(
-            f"{text!r} stands for a different image after each release",
-            "name the version; registry:latest, for instance, was version 1 until July 2016",
-        )
+    return text
+
+
+def why_unversioned(image: str) -> tuple[str, str] | None:
+    """Return message and hint for the name of an image that does not end with a version; None if it does."""
+    if "@" in image:
+        return f"{image!r} has a digest, which an archive does not keep", "write NAME:TAG, for instance registry:2.3.0"
+    if image.rpartition("/")[2].partition(":")[2] in ("", "latest"):
+        hint = "name the version; registry:latest, for instance, was version 1 until July 2016"
+        return f"{image!r} stands for a different image after each release", hint
+    return None
+
+
+def with_tag(image: str) -> str:
+    """Return the name of an image as `docker images` lists it: `registry` is `registry:latest`."""
+    return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+
+
+def _image_tag(text: str) -> str:
+    if problem := why_unversioned(_image_name(text)):
+        raise refusal(*problem)
     return text
 
 
@@ -303,6 +319,7 @@ Version = Annotated[
 Sha256 = Annotated[
     str, _matching(r"[0-9a-f]{64}", "a SHA-256", "write the 64 digits that `sha256sum FILE` prints, in lower case")
 ]
+ImageName = Annotated[str, AfterValidator(_image_name)]
 ImageTag = Annotated[str, AfterValidator(_image_tag)]
 """A Docker image with an explicit tag, `[REGISTRY/]NAME:TAG`, never `latest`."""
 

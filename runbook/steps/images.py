@@ -35,6 +35,7 @@ from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
+from runbook.site.values import why_unversioned, with_tag
 
 NO_DOCKER = "echo 'Docker does not answer on this host: chapter 5 installs and starts it' >&2; exit 1\n"
 """The script of a change that needs Docker on a host where it does not answer."""
@@ -113,6 +114,7 @@ class Image(Step):
     store (the default of Docker 29) ids are not comparable, so only the tag is compared (moby/moby#45122).
 
     `without_archive`: only look for the tag. Such a step can verify, but not load (`apply_images`).
+    `needs_version`: refuse a tag such as `latest`. The parameters allow one only for an inherited image.
     `irreplaceable`: why another image must not lose the tag. The step then fails instead.
     `guard`: gets a change and the tags that it takes from other images, and returns the change with its gate.
     """
@@ -121,14 +123,14 @@ class Image(Step):
     file: Path
     sha256: str
     without_archive: bool = field(default=False, kw_only=True)
+    needs_version: bool = field(default=True, kw_only=True, compare=False, repr=False)
     irreplaceable: str = field(default="", kw_only=True)
     guard: Callable[[Change, Collection[str]], Change] | None = field(
         default=None, kw_only=True, compare=False, repr=False
     )
 
     def __post_init__(self) -> None:
-        _, colon, version = self.tag.rpartition("/")[2].partition(":")
-        if not colon or version in ("", "latest") or "@" in self.tag or self.tag.startswith("-"):
+        if self.tag.startswith("-") or (self.needs_version and why_unversioned(self.tag)):
             raise ValueError(f"{self.tag!r} has no explicit tag: write NAME:TAG, and not `latest`")
         if not re.fullmatch("[0-9a-f]{64}", self.sha256):
             raise ValueError(f"{self.sha256!r} is not a SHA-256 in lower-case hex")
@@ -136,7 +138,7 @@ class Image(Step):
     @classmethod
     def of(cls, declared: ImageParameters) -> Image:
         """Return the step for an image of the parameters."""
-        return cls(declared.tag, declared.file, declared.sha256)
+        return cls(with_tag(declared.tag), declared.file, declared.sha256, needs_version=False)
 
     @property
     def touches(self) -> frozenset[str]:

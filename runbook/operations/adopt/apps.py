@@ -1,7 +1,7 @@
 """The apps of a Marathon as parameters: without defaults, and with references in place of secrets.
 
 The app of MySQL becomes the section `mysql`. Sources: AppDefinition.json of Marathon 1.1 (defaults, and the range of
-service ports that Marathon assigns); the document's mysql.json (6.2).
+service ports that Marathon assigns).
 """
 
 from __future__ import annotations
@@ -13,17 +13,18 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.findings import Finding, Severity
+from runbook.operations.adopt.mysql import MYSQL as MYSQL
+from runbook.operations.adopt.mysql import AdoptedMySql, risks
+from runbook.operations.adopt.mysql import has_mysql_data as has_mysql_data
+from runbook.operations.adopt.mysql import mysql_id as mysql_id
 from runbook.secrets import SHORTEST, Place, mask_data, names_of_secrets
 from runbook.secrets.recognition import holds_secret
 from runbook.secrets.words import is_certain_secret
-from runbook.services.common.host_data import Storage, data_volumes, host_data
-from runbook.services.marathon.apps import STATE, App, docker_of, hosts_of, image_of, port_mappings_of, tied_to
+from runbook.services.marathon.apps import STATE, App, image_of, port_mappings_of
 from runbook.services.marathon.temporary import is_temporary
-from runbook.services.mysql.steps import DATA
-from runbook.steps.images import familiar
+from runbook.services.registry import as_app
+from runbook.site.mysql_definition import placeholders
 
-MYSQL = "mysql"
-"""The default id of the app that the section `mysql` describes."""
 ASSIGNED = range(10_000, 20_001)
 """The service ports that Marathon assigns (local_port_min, local_port_max)."""
 
@@ -48,6 +49,8 @@ class AdoptedApps:
     mysql: dict[str, Any] = field(default_factory=dict)
     images: dict[str, str] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    improvements: dict[str, bool] = field(default_factory=dict)
+    """Whether MySQL has each of its `improvements`."""
     secrets: dict[str, str] = field(default_factory=dict, repr=False)
     """The values that Marathon showed, by the reference that stands for them, such as `env:RUNBOOK_MYSQL_PASSWORD`."""
 
@@ -57,27 +60,28 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
 
     The temporary apps of a rollout are left out, and, with a finding, apps whose secrets cannot be references.
     """
-    result = AdoptedApps()
-    variables: set[str] = set()
+    result = AdoptedApps(improvements={"mysql_password_files": False, "mysql_health_check": False})
+    variables = {"RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD"}
     database = mysql_id(running)
     for app in running:
         name = app["id"].strip("/")
         if is_temporary(app):
             continue
         if app["id"] == database:
-            result.mysql = _mysql(app, slaves) | ({} if name == MYSQL else {"app": name})
-            for variable in ("MYSQL_ROOT_PASSWORD", "MYSQL_PASSWORD"):
-                if isinstance(value := (app.get("env") or {}).get(variable), str):
-                    result.secrets[f"env:RUNBOOK_{variable}"] = value
-            result.images[MYSQL] = familiar(image_of(app))
-            result.findings += [*_mistakes_of_mysql(app), *_doubts_about_its_host(app, slaves)]
+            _add_mysql(result, app, slaves, variables)
             continue
+        if as_app.is_registry(app):
+            evidence = f"the registry {app['id']} is under `apps`, and its images are not backed up"
+            cause = "7: a registry among the apps"
+            result.findings.append(Finding("", cause, evidence, as_app.how_to_save(app), Severity.WARNING))
         if has_mysql_data(app):
             hint = "a backup dumps only the app in the section `mysql`: save this one with --data, or by other means"
             result.findings.append(Finding("", "6: a MySQL among the apps", name, hint, Severity.WARNING))
         if database is None and name.partition("/")[0] == MYSQL:
             result.mysql = {"app": f"runbook-{MYSQL}"}  # the default id of chapter 6 is taken
-        _add(result, name, definition_of(app), variables)
+        definition = definition_of(app)
+        if _refer_to_secrets(result, name, definition, variables):
+            result.apps[name] = definition
     return result
 
 
@@ -87,13 +91,31 @@ def omitted_pods(pods: Sequence[App]) -> list[Finding]:
     return [Finding("", "a pod is not in the parameters", pod["id"], hint, Severity.WARNING) for pod in pods]
 
 
-def _add(result: AdoptedApps, name: str, definition: App, variables: set[str]) -> None:
-    """Add an app, with a reference in place of each text that has a secret. `variables`: the names used so far."""
-    found = dict(_secrets(definition))
+def _add_mysql(result: AdoptedApps, app: App, slaves: Mapping[str, str], variables: set[str]) -> None:
+    mysql, name = AdoptedMySql.of(app, definition_of(app), slaves), app["id"].strip("/")
+    can_log_in = all(map(_can_be_referenced, mysql.secrets.values()))
+    if not (can_log_in and _refer_to_secrets(result, name, mysql.section.get("definition", {}), variables)):
+        cause = "6: MySQL is not in the parameters, and is not backed up"
+        hint = f"give it secrets of one line and at least {SHORTEST} characters, then run `adopt` again"
+        result.findings.append(Finding("", cause, f"{name} has a secret that cannot be masked", hint))
+        return
+    result.mysql, result.improvements = mysql.section, mysql.improvements
+    result.secrets |= mysql.secrets
+    result.images[MYSQL] = image_of(app)
+    result.findings += risks(app, slaves)
+
+
+def _refer_to_secrets(result: AdoptedApps, name: str, definition: App, variables: set[str]) -> bool:
+    """Put a reference in place of each text that has a secret, and return whether that is possible.
+
+    `variables`: the names used so far.
+    """
+    of_parameters = dict(placeholders(definition))
+    found = {place: text for place, text in _secrets(definition) if place not in of_parameters}
     if unfit := [_dotted(place) for place, text in found.items() if not _can_be_referenced(text)]:
         hint = f"give the app secrets of one line and at least {SHORTEST} characters, then add it to the parameters"
         result.findings.append(_readable(name, f"{', '.join(unfit)}; the app is not in the parameters", hint))
-        return
+        return False
     for place in found:
         wanted = reference(name, _dotted(place).removeprefix("env."))
         numbered = itertools.chain([wanted], (f"{wanted}_{number}" for number in itertools.count(2)))
@@ -105,7 +127,7 @@ def _add(result: AdoptedApps, name: str, definition: App, variables: set[str]) -
         parent[place[-1]] = {"secret": f"env:{variable}"}
         result.secrets[f"env:{variable}"] = found[place]
         result.findings.append(_readable(name, _dotted(place), f"put its whole value in {variable}"))
-    result.apps[name] = definition
+    return True
 
 
 def reference(app: str, variable: str) -> str:
@@ -199,81 +221,5 @@ def _dotted(place: Place) -> str:
 
 def _readable(app: str, place: str, hint: str) -> Finding:
     cause = "a secret in the definition of an app"
-    return Finding("", cause, f"{app}: {place}", f"{hint}; change the secret, because Marathon's API exposes it")
-
-
-# 6
-
-
-def mysql_id(running: Sequence[App]) -> str | None:
-    """Return the id of the app for the section `mysql`: the default one, or else the only MySQL with a volume."""
-    named = [app["id"] for app in running if app["id"].strip("/") == MYSQL and docker_of(app)]
-    ids: list[str] = named or [app["id"] for app in running if _is_mysql(app) and not is_temporary(app)]
-    return ids[0] if len(ids) == 1 else None
-
-
-def has_mysql_data(app: App) -> bool:
-    """Return whether an app has a volume at the data directory of MySQL."""
-    return any(volume.mounted_at.rstrip("/") == DATA for volume in data_volumes(app))
-
-
-def _is_mysql(app: App) -> bool:
-    has_root = any(name.startswith("MYSQL_ROOT_PASSWORD") for name in app.get("env") or ())
-    return bool(docker_of(app) and has_root and _volume(app))
-
-
-def _mysql(app: App, slaves: Mapping[str, str]) -> dict[str, Any]:
-    environment = app.get("env") or {}
-    mapping: App = next(iter(port_mappings_of(app) or ()), {})
-    host, default = _host(app, slaves), next(iter(slaves.values()), None)
-    return {
-        "cpus": app["cpus"],
-        "mem": app["mem"],
-        "instances": app["instances"],
-        "container_port": mapping.get("containerPort"),
-        "host_port": mapping.get("hostPort"),
-        "user": environment.get("MYSQL_USER"),
-        "database": environment.get("MYSQL_DATABASE") or environment.get("MYSQL_DB"),
-        "volume": _volume(app),
-        "host": None if host == default and not app.get("tasks") else host,
-    }
-
-
-def _volume(app: App) -> str | None:
-    paths = (volume for volume in data_volumes(app) if volume.storage is Storage.PATH)
-    return next((volume.name for volume in paths if volume.mounted_at.rstrip("/") == DATA), None)
-
-
-def _host(app: App, slaves: Mapping[str, str]) -> str | None:
-    """Return the name of the one slave that has the data; None if it is not known. A slave may announce its name."""
-    by_name = {name: name for name in slaves.values()}
-    names = {slaves.get(host) or by_name.get(host.partition(".")[0]) for host in hosts_of(app)}
-    return names.pop() if len(names) == 1 else None
-
-
-def _doubts_about_its_host(app: App, slaves: Mapping[str, str]) -> Iterator[Finding]:
-    if not host_data(app):
-        return
-    place = f"{', '.join(host_data(app))} on {', '.join(hosts_of(app)) or 'an unknown host: no task runs'}"
-    if not tied_to(app):
-        hint = "let chapter 6 tie it to mysql.host; until then, any restart may start it on other data"
-        yield Finding("", "6.2: MySQL is not tied to the host of its data", place, hint)
-    if _host(app, slaves) is None:
-        hint = "set mysql.host to the host with the current data before you run chapter 6"
-        yield Finding("", "6.2: the host of MySQL's data is not known", place, hint)
-
-
-def _mistakes_of_mysql(app: App) -> Iterator[Finding]:
-    environment = app.get("env") or {}
-    if any(isinstance(value, str) and is_certain_secret(name, value) for name, value in environment.items()):
-        hint = "change the passwords as docs/how-to/move-mysql.md describes; chapter 6 stores them in files"
-        yield Finding("", "6.2: passwords in the definition of MySQL's app", "Marathon's API shows them", hint)
-    if "MYSQL_DB" in environment and "MYSQL_DATABASE" not in environment:
-        evidence = "the image ignores MYSQL_DB, so the database is missing"
-        yield Finding("", "6.2: MYSQL_DB instead of MYSQL_DATABASE", evidence, "let chapter 6 correct the app")
-    if _volume(app) is None:
-        hint = "save the data (mysqldump) before chapter 6 replaces the app"
-        evidence = "its data is lost with its container"
-        if volumes := ", ".join(host_data(app)):
-            evidence = f"{DATA} is not a directory of the host; the app has {volumes}"
-        yield Finding("", "6.2: MySQL without a volume", evidence, hint)
+    hint += "; change the secret, because Marathon's API exposes it"
+    return Finding("", cause, f"{app}: {place}", hint, Severity.WARNING)

@@ -18,6 +18,7 @@ from runbook.operations.adopt.writing import WIDTH
 from runbook.secrets import mask
 from runbook.services.marathon.apps import App, docker_of, image_of
 from runbook.services.marathon.temporary import is_temporary
+from runbook.services.registry.as_app import is_registry
 from runbook.site import ROLES, Role, Site
 from runbook.views.tables import Table
 from runbook.wording import plural
@@ -190,7 +191,10 @@ def _without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
 def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
     if discovery.problems:
         yield FoundService("", "further hosts", UNKNOWN, unasked=_joined(discovery.problems))
-    if not any("registry" in host.roles for host in draft.found):
+    registries = list(filter(is_registry, workload.apps))
+    for app in registries:
+        yield FoundService("", "registry", f"{image_of(app)} (under `apps`)", f"app {app['id']}")
+    if not registries and not any("registry" in host.roles for host in draft.found):
         hidden = [host.name for host in draft.found if host.survey is None or host.survey.containers.problem]
         unasked = f"the containers of {', '.join(hidden)}" if hidden else ""
         found = UNKNOWN if hidden else "no container on these hosts"

@@ -31,8 +31,10 @@ from runbook.services.marathon.steps import PORT
 from runbook.services.mesos.flags import runs_docker
 from runbook.site import ROLES, Role
 from runbook.site.declared import DECLARED_IN
+from runbook.site.mysql_definition import placeholders
 from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
+from runbook.site.values import why_unversioned
 
 
 def parameters(discovery: Discovery, access: Access, name: str, running: Sequence[App]) -> Draft:
@@ -70,11 +72,17 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     if any("marathon" in host.roles for host in draft.hosts):
         draft.data["apps"] = adopted.apps  # also if empty: the default would add the document's demonstrations
     if adopted.images:
-        defaults = SiteParameters.model_construct().mysql
-        passwords = {"password": str(defaults.password), "root_password": str(defaults.root_password)}
-        draft.data["mysql"] = draft.data.get("mysql", {}) | passwords
+        draft.data["mysql"] = _mysql(adopted.mysql, draft.data.get("mysql", {}))
+    draft.data.setdefault("improvements", {}).update(adopted.improvements)
     _note_secrets(draft)
     return draft
+
+
+def _mysql(section: Section, without_defaults: Section) -> Section:
+    """Return the section with its passwords, and with all that its definition uses, even if they are the defaults."""
+    kept = {"password", "root_password", *without_defaults}
+    kept |= {name for _, name in placeholders(section.get("definition"))}
+    return {name: value for name, value in section.items() if name in kept}
 
 
 def _slaves(discovery: Discovery, draft: Draft, running: Sequence[App]) -> dict[str, str]:
@@ -189,10 +197,10 @@ def _containers(draft: Draft) -> dict[str, str]:
 def _images(draft: Draft, images: Mapping[str, str]) -> Section:
     declared = {}
     for key, tag in images.items():
-        if tag.rpartition("/")[2].partition(":")[2] in ("", "latest"):
-            hint = f"give the image a tag with its version on the hosts, and add images.{key} with that tag"
-            draft.findings.append(Finding("", "7.1: an image without a version", f"{key}: {tag}", hint))
-            continue
+        if why_unversioned(tag):
+            hint = f"do not pull it again; before you make an archive, tag it with its version and set images.{key}.tag"
+            cause = "7.1: an image without a version"
+            draft.findings.append(Finding("", cause, f"{key}: {tag}", hint, Severity.WARNING))
         declared[key] = {"tag": tag, "file": f"images/{key}.tar", "sha256": UNKNOWN_SHA256}
         draft.notes["images", key, "sha256"] = "unknown: `runbook images save` creates the archive and prints its sum"
     return declared

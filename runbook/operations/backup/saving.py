@@ -26,7 +26,8 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.apps import app_id, app_of
+from runbook.services.registry import as_app
 from runbook.site import Site
 from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore
 from runbook.steps.api import SILENT
@@ -176,9 +177,12 @@ class BackUp(Operation):
         if self.mode is Mode.PLAN:
             for part in parts:
                 self._preview(part)
+            for text in self._unsaved_registries():
+                note(f"not covered: {text}")
             return self.changes()
         with Store.create(self._root).writer(self.site.name, self._recipients) as writer:
             writer.uncovered += [f"the part {name}" for name in self._present if name not in self._chosen]
+            writer.uncovered += self._unsaved_registries()
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
         manifest = backup.manifest
         for text in manifest.uncovered:
@@ -191,6 +195,15 @@ class BackUp(Operation):
         self.store("backup", lambda: backup.id)
         note(f"backup {backup.id} is complete: {size(manifest.size)}, of which {size(writer.new_bytes)} are new")
         return self.changes()
+
+    def _unsaved_registries(self) -> list[str]:
+        """Name the registries among the site's apps whose images this backup lacks, each with a hint."""
+        registries = filter(as_app.is_registry, (app_of(self.site, key) for key in self.site.apps))
+        return [
+            f"the images of the registry {app['id']}: {as_app.how_to_save(app)}"
+            for app in registries
+            if app["id"] not in self.arguments.data or not as_app.has_directory(app)
+        ]
 
     @staticmethod
     def _preview(part: Part) -> None:

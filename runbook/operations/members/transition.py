@@ -171,7 +171,7 @@ class Transition:
     def _loss(self, host: HostParameters, role: Role) -> str:
         text = "not contacted; it must never run again"
         if role == "mesos_slave" and self._runs_mysql and data_host(self.previous).name == host.name:
-            return f"{text}; the data of MySQL in {self.previous.mysql.volume} is lost with it"
+            return f"{text}; the data of MySQL in {self.previous.mysql.volume or 'its container'} is lost with it"
         return text
 
     @property
@@ -210,7 +210,8 @@ class Transition:
             old, new = data_host(self.previous), data_host(self.site)
             if old.name != new.name and old.name not in self.lost:
                 message = f"MySQL would move from {old.name} to {new.name} without its data"
-                yield message, f"set mysql.host to {old.name}; or copy {self.site.mysql.volume} and run chapter 6 first"
+                data = self.site.mysql.volume or "its data"
+                yield message, f"set mysql.host to {old.name}; or copy {data} and run chapter 6 first"
 
     def _only_lost_leave(self, role: Role) -> bool:
         return bool(self.leaving(role)) and not self.alive(self.leaving(role))

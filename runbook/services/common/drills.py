@@ -121,6 +121,13 @@ class RememberedDrill:
         return sha256(json.dumps(self.configuration, sort_keys=True, default=str).encode())
 
 
+def why_off(site: Site, is_requested: bool) -> str:
+    """Return why the checks of drills do not apply to this run; an empty text if they do."""
+    if site.improvements.drills or is_requested:
+        return ""
+    return "improvements.drills is false; an apply with --active-checks runs the drill"
+
+
 def distinct_settings(site: Site, role: DaemonRole) -> list[str]:
     """Return the declared settings of a daemon for a `configuration`. A further host like the others adds nothing."""
     return sorted({json.dumps(site.declared(host, role), sort_keys=True, default=str) for host in site.having(role)})

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from runbook.remote.engine.step import Change, check_name, host_of
 from runbook.site import HostParameters, Site
+from runbook.site.values import with_tag
 from runbook.steps.images import Image, familiar
 
 
@@ -24,7 +25,7 @@ def undeclared_images(site: Site, host: HostParameters) -> tuple[Image, ...]:
     """Return the steps that load these images on a slave. Those of the site's registry are pulled from there."""
     if (software := site.saved_software) is None or "mesos_slave" not in host.roles:
         return ()
-    declared = {familiar(image.tag) for image in site.images.values()}
+    declared = {familiar(with_tag(image.tag)) for image in site.images.values()}
     return tuple(
         UndeclaredImage(image.tag, software.path(image), image.sha256)
         for image in software.contents.images

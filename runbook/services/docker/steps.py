@@ -318,11 +318,12 @@ def needed_images(site: Site, host: HostParameters) -> dict[str, ImageParameters
 
     The images of the registry and of its web UI are needed on the hosts with these roles. All others, and any that an
     app runs, are needed wherever Marathon may place a task: on every slave, or on every Docker host if the site has no
-    slaves. An image of MySQL that has no archive yet is needed only on `mysql.host`.
+    slaves. An image of these services or of MySQL that has no archive yet is needed only where its service runs.
     """
     needed = {key: image for key, image in site.images.items() if _roles(site, key, image.tag) & set(host.roles)}
     mysql = needed.get(site.mysql.image)
-    if mysql and mysql.sha256 == UNKNOWN_SHA256 and site.mysql.host not in (None, host.name):
+    runs_mysql = site.mysql.instances and site.mysql.host in (None, host.name)
+    if mysql and mysql.sha256 == UNKNOWN_SHA256 and not runs_mysql:
         del needed[site.mysql.image]
     return needed
 
@@ -331,7 +332,8 @@ def _roles(site: Site, key: str, tag: str) -> set[Role]:
     uses: tuple[tuple[Role, str], ...] = (("registry", site.registry.image), ("registry_web", site.registry_web.image))
     roles: set[Role] = {role for role, image in uses if image == key}
     of_apps = {familiar(image_of(app)) for app in site.apps.values()}
-    if not roles or key == site.mysql.image or familiar(tag) in of_apps:
+    has_archive = site.images[key].sha256 != UNKNOWN_SHA256
+    if not roles or key == site.mysql.image or (has_archive and familiar(tag) in of_apps):
         roles.add("mesos_slave" if site.having("mesos_slave") else "docker")
     return roles
 

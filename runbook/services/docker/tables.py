@@ -27,6 +27,7 @@ from runbook.services.docker.client import (
 from runbook.services.docker.steps import UNIT, needed_images, packaged_unit
 from runbook.services.marathon.model import MarathonTask
 from runbook.site import HostParameters, ImageParameters, Site
+from runbook.site.values import with_tag
 from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import archived_id, by_tag_only, familiar
 from runbook.steps.units import PackagedUnit, UnitFile
@@ -108,7 +109,7 @@ def image_rows(
     if not isinstance(answer, Found):
         yield host.name, "", _problem(problem_of(answer)), "", "", ""
         return
-    needed = {familiar(image.tag): image for image in needed_images(site, host).values()}
+    needed = {familiar(with_tag(image.tag)): image for image in needed_images(site, host).values()}
     # Docker before 1.13 prints a second line, without the tag, for an image with a digest.
     tagged = {row.id for row in answer.value if not row.tag.endswith(":<none>")}
     shown = set()
@@ -119,6 +120,7 @@ def image_rows(
             state = _image_state(needed.get(familiar(row.tag)), row.tag, row.id, row.digest)
             yield host.name, row.tag, state, row.id.removeprefix("sha256:")[:12], row.size, row.created
     present = {familiar(row.tag) for row in answer.value}
+    present |= {name for name in needed for row in answer.value if name.endswith(f"@{row.digest}")}
     for name, image in needed.items():
         if name not in present:
             yield host.name, image.tag, "✗ missing", "", "", ""

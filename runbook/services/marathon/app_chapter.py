@@ -17,7 +17,7 @@ from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
-from runbook.services.common.drills import RememberedDrill
+from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.marathon.apps import App, app_id
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import DeployedApp
@@ -115,6 +115,8 @@ class ChapterWithApps(Chapter):
         If the claim does not hold, the app is removed before CheckFailed is raised.
         """
         drill = self._remembered(claim, again=again)
+        if off := why_off(self.site, drill.again):
+            return self.check(claim, lambda: CheckOutcome.not_applicable(off))
         reason = "" if self.mode is Mode.VERIFY else drill.why_not_due()
         if not reason and self.mode is not Mode.APPLY:
             reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"

@@ -27,7 +27,7 @@ from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.flags import Flags, OwnUnit
 from runbook.services.common.daemon.writing import steps_by_host
-from runbook.services.common.drills import distinct_settings
+from runbook.services.common.drills import distinct_settings, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable
 from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
@@ -329,6 +329,8 @@ class MarathonChapter(ChapterWithApps):
             return self._crash_stand_in(again)
         claim = f"a task of {app_id(name)} that crashes comes back"
         remembered = self._remembered(claim, self._declared(name), again)
+        if off := why_off(self.site, remembered.again):
+            return self.check(claim, lambda: CheckOutcome.not_applicable(off))
         if self.mode is not Mode.VERIFY and (reason := remembered.why_not_due()):
             return self.check(claim, lambda: CheckOutcome.not_evaluated(reason))
         if self.mode is Mode.PLAN:
@@ -414,7 +416,8 @@ class MarathonChapter(ChapterWithApps):
 
     def _deploy(self, app: App) -> ApplyResult:
         is_hello = app["id"] == app_id(HELLO) and app_chapters.is_demonstration(HELLO, app)
-        return self._run(DeployedApp(self.site, app, keep_instances=is_hello, gated=True))
+        is_scaled = is_hello and self.site.improvements.drills
+        return self._run(DeployedApp(self.site, app, keep_instances=is_scaled, gated=True))
 
     def _run(self, step: DeployedApp | ScaledApp | AbsentApp) -> ApplyResult:
         """Run a step that changes an app. If the deployment fails, also display its findings as a table."""

@@ -52,6 +52,7 @@ from runbook.services.marathon.validity import require_addressable, require_vali
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
 from runbook.site.apps import masked_app
+from runbook.site.mysql_definition import PASSWORDS
 from runbook.steps.api import SILENT, ApiStep, State, run
 from runbook.wording import plural
 
@@ -124,7 +125,8 @@ class AppStep(ApiStep[Marathon, State]):
         transition = self._with_writers(self.transition(current))
         change = guarded(change, self.site, transition)
         transition = replace(transition, restarts=False) if only_scales else transition
-        demonstration = all(is_demonstration(self.name, app) for app in (current, transition.desired or {}))
+        both = (current, transition.desired or {})
+        demonstration = self.site.improvements.drills and all(is_demonstration(self.name, app) for app in both)
         if change.gate or not self.gated or not transition.ending or demonstration:
             return change
         consequence = f"{self.name}: {change.summary}; this {transition.cost}"
@@ -235,7 +237,10 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
 
     def _read(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
         names = names_of_secrets(self.app)
-        if exposed := [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]:
+        exposed = [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]
+        if self.name == app_id(self.site.mysql.app) and not self.site.improvements.mysql_password_files:
+            exposed = [name for name in exposed if name not in PASSWORDS]  # the parameters have decided so
+        if exposed:
             self._note(
                 f"env {', '.join(exposed)} contains a secret that is readable in Marathon's API and web UI, in "
                 "ZooKeeper and by `docker inspect`: mount the secret as a file instead, as chapter 6 does"

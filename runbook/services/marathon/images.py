@@ -18,6 +18,7 @@ from runbook.services.marathon.apps import App, image_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.versions import images
 from runbook.site import Site
+from runbook.site.values import with_tag
 from runbook.steps.images import Image, familiar
 
 
@@ -36,7 +37,7 @@ def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Chan
     Raises StepFailed if MySQL's tag is among them, and does not name its version.
     """
     mysql = images.image_step(site, site.mysql.image) if site.mysql.image in site.images else None
-    if mysql and mysql.irreplaceable and familiar(mysql.tag) in tags:
+    if mysql and mysql.irreplaceable and familiar(with_tag(mysql.tag)) in tags:
         hint = "save MySQL's image in an archive of its own, under a tag that begins with its version"
         raise StepFailed(f"the archive also replaces the image {mysql.tag}: {mysql.irreplaceable}", hint)
     if not site.having("marathon"):
@@ -60,4 +61,4 @@ def _images(definition: App) -> set[str]:
     """Return the tags that an app or a pod runs."""
     of_pod = [(container.get("image") or {}).get("id", "") for container in definition.get("containers") or ()]
     names = map(familiar, [image_of(definition), *of_pod])
-    return {name if ":" in name.rpartition("/")[2] else f"{name}:latest" for name in names}
+    return set(map(with_tag, names))

@@ -9,7 +9,6 @@ Sources: Marathon's documentation, 'Constraints' and 'Pods'.
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -50,7 +49,7 @@ class DataWriters:
     def __init__(self, site: Site, planned: Iterable[App] = (), listing: AppListing | None = None) -> None:
         self._site, self._planned, self._listing = site, planned, listing
         self._mysql = app_id(site.mysql.app)
-        self._mysql_volume = DataVolume(Storage.PATH, posixpath.normpath(f"/{site.mysql.volume.lstrip('/')}"))
+        self._mysql_volume = DataVolume(Storage.PATH, site.mysql.volume) if site.mysql.volume else None
 
     @classmethod
     def of_rollout(cls, site: Site, listing: AppListing | None = None) -> DataWriters:
@@ -102,7 +101,9 @@ class DataWriters:
 
     def _has_databases(self, volume: DataVolume) -> bool:
         """Return whether a volume of MySQL is its data directory. Others, such as one for dumps, may be shared."""
-        return volume.mounted_at.rstrip("/") == "/var/lib/mysql" or _overlap(volume, self._mysql_volume)
+        if self._mysql_volume and _overlap(volume, self._mysql_volume):
+            return True
+        return volume.mounted_at.rstrip("/") == "/var/lib/mysql"
 
     @cached_property
     def _names(self) -> Mapping[str, str]:
@@ -124,7 +125,7 @@ class DataWriters:
     def _declared_mysql(self, volume: DataVolume) -> Iterator[_Writer]:
         """Yield MySQL as the parameters have it, if it overlaps `volume`: its data stays while its app is deleted."""
         mysql, slaves = self._site.mysql, self._site.having("mesos_slave")
-        if mysql.image in self._site.images and slaves and _overlap(volume, self._mysql_volume):
+        if mysql.image in self._site.images and slaves and self._mysql_volume and _overlap(volume, self._mysql_volume):
             host = next((host for host in slaves if host.name == mysql.host), slaves[0])
             hostname = registered_hostname(self._site, host.name)
             yield _Writer(self._mysql, self._mysql_volume, _on(hostname or host.address), is_slave_named=bool(hostname))

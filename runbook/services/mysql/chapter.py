@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pandas as pd
 from IPython.display import display
 
 from runbook.causes import Area
@@ -11,29 +12,33 @@ from runbook.causes.areas import with_needs
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError
 from runbook.findings import Findings
-from runbook.remote.checks import CheckResult, check
+from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.routes import route_note
+from runbook.services.common.drills import why_off
 from runbook.services.common.sections import if_available, skipped
 from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.recovery import KILL
 from runbook.services.mysql import checks, diagnose, logins, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog
 from runbook.services.mysql.deployment import DeployedMySql
-from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at
+from runbook.services.mysql.durability import DURABILITY, RECOVERY, STEP, DurabilityTest, rows_at, why_untestable
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
+from runbook.site.mysql_additions import is_published
 from runbook.steps.images import apply_images
-from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
 
 __all__ = ["DURABILITY", "RECOVERY", "MySql"]
+
+_SUSPENDED = "mysql.definition has no instance"
 
 
 class MySql(ChapterWithApps):
@@ -64,7 +69,7 @@ class MySql(ChapterWithApps):
     def nothing_is_in_the_way(self) -> CheckResult:
         """6.3, check: memory, port, resources, image, data directory. The deployment itself requires the same."""
         name = f"nothing keeps MySQL from starting on {self._host_name}"
-        return self.check(name, lambda: Prerequisites.ask(self.hosts()).outcome(), deadline=PATIENCE)
+        return self.check(name, self._prerequisites, deadline=PATIENCE)
 
     @section("6.2 definition", "The app")
     def definition(self) -> Table:
@@ -91,6 +96,8 @@ class MySql(ChapterWithApps):
         Also shows where else a current password is readable. Raises ApplyFailed, and CheckFailed if the app as deployed
         still reads the file.
         """
+        if not self.site.improvements.mysql_password_files:
+            return ApplyResult("passwords", self.mode, ())
         result = self._data_host.apply((steps.retired_secrets(self.site),), name="passwords")
         display(diagnose.exposed_passwords(self.hosts()))
         return result
@@ -99,32 +106,32 @@ class MySql(ChapterWithApps):
     def runs(self) -> CheckResult:
         """6.4, check: the task is healthy, on the host with the data, in a container that matches the app."""
         claim = f"MySQL runs on {self._host_name}"
-        return self.check(claim, lambda: self._unless_left_out(checks.runs(self.hosts()), self._app))
+        return self._check_server(claim, lambda: self._unless_left_out(checks.runs(self.hosts()), self._app))
 
     @section("6.4.1", "Clients")
     def clients_agree(self) -> CheckResult:
         """6.4.1, check: PyMySQL on this machine and the container's own client log in and see the same data."""
-        return self.check(
+        return self._check_server(
             "clients here and in the container see the same databases",
-            lambda: checks.agreement(self.site, self._clients()),
+            self._agreement,
         )
 
     @section("6.4.1 databases", "show databases")
     def databases(self) -> Table:
         """6.4.1: show the databases that each client sees."""
-        return if_available(self.mode, lambda: tables.databases_table(self._clients()))
+        return self._of_clients(lambda: tables.databases_table(self._clients()))
 
     @section("6.4.1 tables", "show tables")
     def tables(self) -> Table:
         """6.4.1: show the tables of the system database and of `mysql.database`, as root sees them."""
-        return if_available(
-            self.mode, lambda: tables.tables_table(self._from_here(Placement.find(self.site), Account.root(self.site)))
+        return self._of_clients(
+            lambda: tables.tables_table(self._from_here(Placement.find(self.site), Account.root(self.site)))
         )
 
     @section("6.4.2", "External clients")
     def external_client(self) -> Table:
         """6.4.2: show the settings that an external client needs."""
-        return if_available(self.mode, lambda: tables.connection_table(self.site, Placement.find(self.site)))
+        return self._of_clients(lambda: tables.connection_table(self.site, Placement.find(self.site)))
 
     @section("6.4 durability", "The data outlives the container")
     def outlives_its_container(self, again: bool = False) -> CheckResult | ApplyResult | Table:
@@ -134,7 +141,10 @@ class MySql(ChapterWithApps):
         `active_checks` is set. A refused gate skips the test. Modes `plan` and `verify` only read the rows. Raises
         CheckFailed, also if the server might not restart on its data.
         """
-        test = DurabilityTest(self.hosts(), again or self.repeats_drills)
+        is_requested = again or self.repeats_drills
+        if reason := why_off(self.site, is_requested) or self._why_no_clients() or why_untestable(self.site):
+            return self.check(DURABILITY, lambda: CheckOutcome.not_applicable(reason))
+        test = DurabilityTest(self.hosts(), is_requested)
         if self.mode is not Mode.APPLY:
             test.review()
             return if_available(self.mode, lambda: tables.proofs_table(rows_at(self.site, Placement.find(self.site))))
@@ -191,8 +201,42 @@ class MySql(ChapterWithApps):
             display(self.check(logins.CLAIM, lambda: outcome))
 
     def _preparation(self) -> tuple[Step, ...]:
-        preparation = steps.preparation(self.site, [logins.precondition(self.site)])
-        return *preparation, ClosedToOthers("MySQL's data", (self.site.mysql.volume,))
+        return steps.preparation(self.site, [logins.precondition(self.site)])
+
+    def _prerequisites(self) -> CheckOutcome:
+        """An inherited app may run in a way that the runbook would not start. That matters only for a change."""
+        if self.site.mysql.definition:
+            with Marathon.of(self.site) as marathon:
+                current, differences = marathon.compare(self._app())
+            if current is not None and (self.mode is Mode.VERIFY or not differences):
+                return CheckOutcome.not_applicable("the app exists, and this run does not start it")
+        return Prerequisites.ask(self.hosts()).outcome()
+
+    def _why_no_clients(self) -> str:
+        if not self.site.mysql.instances:
+            return _SUSPENDED
+        if not is_published(self.site.mysql):
+            return "mysql.definition publishes no port"
+        return ""
+
+    def _check_server(self, claim: str, probe: Callable[[], CheckOutcome]) -> CheckResult:
+        if not self.site.mysql.instances:
+            return self.check(claim, lambda: CheckOutcome.not_applicable(_SUSPENDED))
+        return self.check(claim, probe)
+
+    def _agreement(self) -> CheckOutcome:
+        if reason := self._why_no_clients():
+            return CheckOutcome.not_applicable(reason)
+        return checks.agreement(self.site, self._clients())
+
+    def _of_clients(self, make: Callable[[], Table]) -> Table:
+        if reason := self._why_no_clients():
+            return Table(pd.DataFrame({"not available": [reason]}))
+        return if_available(self.mode, make)
+
+    @property
+    def _schemas(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys([SYSTEM, self.site.mysql.database or SYSTEM]))
 
     def _clients(self) -> list[ClientAnswer]:
         """Query the server with each client. Raises NotReady if no task runs."""
@@ -204,7 +248,7 @@ class MySql(ChapterWithApps):
             ("root, in the container", f"docker exec on {place.host}", root, self._in_container),
         )
         answers = []
-        for name, way, account, ask in clients:
+        for name, way, account, ask in {client[0]: client for client in clients}.values():  # the user may be root
             try:
                 answers.append(ClientAnswer(name, way, account.user, ask(place, account)))
             except RunbookError as error:
@@ -213,11 +257,10 @@ class MySql(ChapterWithApps):
 
     def _from_here(self, place: Placement, account: Account) -> MySqlCatalog:
         with place.server(self.site).session(account) as session:
-            return session.catalog(SYSTEM, self.site.mysql.database)
+            return session.catalog(*self._schemas)
 
     def _in_container(self, place: Placement, account: Account) -> MySqlCatalog:
         container = DataHost.ask(self.hosts()).of_task(place.task)
-        schemas = (SYSTEM, self.site.mysql.database)
-        script = exec_script(container.id, self.site.mysql.container_port, account, schemas)
+        script = exec_script(container.id, self.site.mysql.container_port, account, self._schemas)
         output = self.hosts().only(place.host).run(script)[place.host]
         return read_catalog(output, f"the client in container {container.short}")

@@ -26,12 +26,15 @@ from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.model import MarathonTask
+from runbook.services.marathon.normal_form import BRIDGE, normal_form
 from runbook.services.marathon.tables import Task, placed_tasks, seconds
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import UNFINISHED
-from runbook.services.mysql.steps import data_host, mysql_app
+from runbook.services.mysql.steps import data_host
 from runbook.site import Site
+from runbook.site.mysql_additions import base
+from runbook.site.mysql_definition import server_mapping
 from runbook.steps.container_drift import unrequested
 
 SYSTEM = "mysql"
@@ -65,7 +68,9 @@ class Placement:
         """Return the place of the newest running task in `tasks` (`placed_tasks`). Raises NotReady if none runs."""
         name = app_id(site.mysql.app)
         listed = list(map(MarathonTask.of, tasks))
-        running = [task for task in listed if task.runs and task.ports]
+        mapping = server_mapping(base(site.mysql), site.mysql.container_port)
+        index = int(mapping[-1]) if mapping else None
+        running = [task for task in listed if task.runs and (index is None or task.ports)]
         if not running:
             others = ", ".join(f"{task.id} is {task.state}" for task in listed)
             raise NotReady(
@@ -73,7 +78,10 @@ class Placement:
             )
         task = max(running, key=lambda task: seconds(task.started_at) or 0.0)
         address = next((host.address for host in site.hosts if host.name == task.host), task.host)
-        return cls(task.id, task.host, address, task.ports[0], task.state)
+        port = site.mysql.container_port
+        if index is not None:
+            port = task.ports[min(index, len(task.ports) - 1)]  # the task may run a definition with fewer ports
+        return cls(task.id, task.host, address, port, task.state)
 
     def __str__(self) -> str:
         return f"{self.host}:{self.port}"
@@ -94,17 +102,17 @@ def configured_at(site: Site) -> datetime:
 def runs(hosts: Hosts) -> CheckOutcome:
     """Check that a healthy task runs on the host with the data, in a container that matches the app's definition."""
     place, host = Placement.find(hosts.site), DataHost.ask(hosts)
-    outcome = placed(hosts.site, place, host)
-    if not outcome.holds:
-        return outcome
     with Marathon.of(hosts.site) as marathon:
         app = marathon.app(hosts.site.mysql.app)
+    outcome = placed(hosts.site, place, host, has_health_check=bool(app.get("healthChecks")))
+    if not outcome.holds:
+        return outcome
     if not is_rolled_out(app):
         text = f"{app['id']} is not rolled out: {task_counts(app)}"
         return CheckOutcome(False, text, outcome.table, "deploy it (section 6.2), or run the diagnosis")
     container = host.of_task(place.task)
     assert container.details is not None
-    drift = sorted(unrequested_options(container.details.inspected, mysql_app(hosts.site)))
+    drift = sorted(unrequested_options(container.details.inspected, app))
     if not drift:
         return outcome
     options = "; ".join(f"{option} is {actual}, expected {expected}" for option, (actual, expected) in drift)
@@ -113,7 +121,7 @@ def runs(hosts: Hosts) -> CheckOutcome:
     return CheckOutcome(False, text, outcome.table, hint)
 
 
-def placed(site: Site, place: Placement, host: DataHost) -> CheckOutcome:
+def placed(site: Site, place: Placement, host: DataHost, *, has_health_check: bool = True) -> CheckOutcome:
     """Check that the task runs on the host with the data, in a container that publishes the port Marathon reports."""
     name = data_host(site).name
     if place.host != name:
@@ -137,13 +145,13 @@ def placed(site: Site, place: Placement, host: DataHost) -> CheckOutcome:
     problems = []
     if not container.running:
         problems.append(f"container {container.short} {container.status}")
-    elif place.port not in container.ports:
+    elif server_mapping(base(site.mysql), site.mysql.container_port) and place.port not in container.ports:
         problems.append(f"Marathon names port {place.port}, but the container publishes {ports or 'none'}")
     if place.state == "unhealthy":
         problems.append("its health check fails")
     if problems:
         return CheckOutcome(False, "; ".join(problems), table, "see the diagnosis in 6.4")
-    if place.state != "healthy":
+    if has_health_check and place.state != "healthy":
         text = f"the task is {place.state}, but not known to be healthy"
         return CheckOutcome(False, text, table, "wait for its health check")
     return CheckOutcome(True, f"container {container.short} on {place}, {container.status}", table)
@@ -165,10 +173,11 @@ def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tupl
     docker = docker_of(app)
     requested = {str(parameter["key"]) for parameter in docker.get("parameters") or ()}
     requested |= {"privileged", "security-opt"} if docker.get("privileged") else set()
-    requested |= {"network"} if docker.get("network", "HOST") != "BRIDGE" else set()
+    if "net" in requested or normal_form(app, app)["networks"] != [BRIDGE]:
+        requested.add("network")
     options = {"Id": "", "HostConfig": host, "NetworkSettings": inspected["NetworkSettings"]}
     for option, pair in unrequested(options).items():
-        if (option in COMPARED or option.startswith("network ")) and option not in requested:
+        if (option in COMPARED or option.startswith("network ")) and option.partition(" ")[0] not in requested:
             yield option, pair
     if host.get("Memory") and "memory" not in requested and host["Memory"] != int(app["mem"] * 2**20):
         yield "memory", (f"{host['Memory'] / 2**20:g} MiB", f"{app['mem']:g} MiB")
@@ -176,9 +185,11 @@ def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tupl
     if policy != "no" and "restart" not in requested:
         yield "restart", (policy, "no")
     volumes = {str(volume.get("hostPath")) for volume in volumes_of(app)}
+    # Mesos chooses the source of a relative, persistent or external volume.
+    chosen = {item.get("containerPath") for item in volumes_of(app) if not item.get("hostPath", "").startswith("/")}
     for bind in host.get("Binds") or ():
         outside, inside = bind.split(":")[:2]
-        if outside not in volumes and inside != SANDBOX and not {"volume", "v"} & requested:
+        if outside not in volumes and inside not in (SANDBOX, *chosen) and not {"volume", "v"} & requested:
             yield f"volume {outside}", (inside, "-")
 
 
@@ -211,9 +222,10 @@ class ClientAnswer:
 
 def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     """Check that all clients can log in and see the parameters' database, and that clients of one user agree."""
-    database = site.mysql.database
+    database = site.mysql.database or ""
     columns = ["client", "user", "server", "databases", f"tables in {SYSTEM}", database]
     table = pd.DataFrame([client.row(database) for client in clients], columns=columns, dtype=object).fillna("")
+    table = table[list(filter(None, columns))]
     errors = {client.name: client.answer for client in clients if isinstance(client.answer, RunbookError)}
     if errors:
         text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
@@ -226,7 +238,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
         text = f"MySQL is half restored: a restore has not finished the items in {UNFINISHED}.items"
         hint = "run the same `runbook restore` with --mode verify first: a rerun discards the rows written since"
         return CheckOutcome(False, text, table, hint, final=True)
-    if missing := [client.name for client, catalog in catalogs if database not in catalog.databases]:
+    if missing := [client.name for client, catalog in catalogs if database and database not in catalog.databases]:
         return CheckOutcome(
             False,
             f"{database} is not visible to {', '.join(missing)}",
@@ -239,7 +251,11 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     if differing := {client.user for client, catalog in catalogs if catalog != first[client.user]}:
         text = f"clients of {', '.join(sorted(differing))} see different data: they may have reached two servers"
         return CheckOutcome(False, text, table, "compare the ports shown by Marathon and docker ps (section 6.4)")
-    return CheckOutcome(True, f"{len(clients)} clients log in and see {database} on {catalogs[0][1].version}", table)
+    return CheckOutcome(
+        True,
+        f"{len(clients)} clients log in and see {database or 'their databases'} on {catalogs[0][1].version}",
+        table,
+    )
 
 
 # whether the data outlives its container

@@ -54,11 +54,15 @@ class Account:
     @classmethod
     def root(cls, site: Site) -> Account:
         """Return the administrator's account. Raises SecretError if the password cannot be resolved."""
+        if site.mysql.root_password is None:
+            return cls("root", Secret(""))
         return cls("root", site.mysql.root_password.resolve())
 
     @classmethod
     def of_app(cls, site: Site) -> Account:
-        """Return the account of `mysql.user`. Raises SecretError if the password cannot be resolved."""
+        """Return the account of `mysql.user`, or root's if the app has no other. Raises SecretError."""
+        if site.mysql.user is None or site.mysql.user == "root" or site.mysql.password is None:
+            return cls.root(site)
         return cls(site.mysql.user, site.mysql.password.resolve())
 
 

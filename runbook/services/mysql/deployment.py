@@ -43,10 +43,13 @@ class DeployedMySql(DeployedApp):
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         claim = f"nothing keeps MySQL from starting on {data_host(self.site).name}"
-        met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, tied_to(self.app)).outcome(), PATIENCE)
+        hostname = "" if self.site.mysql.definition else tied_to(self.app)  # a definition may name another slave
+        met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, hostname).outcome(), PATIENCE)
         return met, logins.precondition(self.site), *super().preconditions(client, change)
 
     def _creation(self, change: Change) -> Change:
+        if self.site.mysql.volume is None:
+            return change
         target = DataPlace(data_host(self.site).name, self.site.mysql.volume)
         with Marathon.of(self.site) as marathon:
             places = DataPlaces.ask(self.hosts, DataHost.ask(self.hosts), marathon.apps())

@@ -14,8 +14,9 @@ from runbook.findings import Finding, Findings, Severity
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.mesos.flags import SLAVE, directories
-from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, secrets_directory
+from runbook.services.mysql.steps import data_host, secrets_directory
 from runbook.site import Site
+from runbook.site.mysql_additions import password_variables
 
 
 def _exposing(site: Site, host: HostFacts) -> Iterator[tuple[str, str]]:
@@ -23,7 +24,7 @@ def _exposing(site: Site, host: HostFacts) -> Iterator[tuple[str, str]]:
 
     It searches the slave's task records (`meta` in its work directory), the runbook's backups, and `docker inspect`.
     """
-    paths = tuple(f"{secrets_directory(site)}/{name}" for name in (ROOT_PASSWORD, PASSWORD))
+    paths = tuple(f"{secrets_directory(site)}/{name}" for name in password_variables(site.mysql))
     passwords = [file.text.rstrip("\n") for file in host.existing(map(FileText, paths))]
     if len(passwords) < len(paths):  # before section 6.1
         return

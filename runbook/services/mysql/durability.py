@@ -24,7 +24,7 @@ from runbook.secrets import mask
 from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped
 from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.apps import app_id, tied_to
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.recovery import KILL, NOT_COUNTED, as_reviewed
 from runbook.services.mysql import checks
@@ -33,6 +33,7 @@ from runbook.services.mysql.client import Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.steps import DATA, data_host, mysql_app, slave_hostname
 from runbook.site import Site
+from runbook.site.schema import MYSQL_SYSTEM_DATABASES
 
 DURABILITY = "a row outlives the container in which it was written"
 RECOVERY = 180.0
@@ -44,6 +45,16 @@ def rows_at(site: Site, place: Placement) -> list[ProofRow]:
     """Read the rows that prove durability from the server at `place`."""
     with place.server(site).session(Account.of_app(site), site.mysql.database) as session:
         return checks.read_rows(session)
+
+
+def why_untestable(site: Site) -> str:
+    """Return why the app of the parameters cannot be tested; empty if it can."""
+    app = mysql_app(site)
+    if site.mysql.volume is None or not tied_to(app):
+        return "a kill could lose the data: mysql.definition lacks a directory of the host, or the tie to that host"
+    if site.mysql.database is None or site.mysql.database.lower() in MYSQL_SYSTEM_DATABASES:
+        return "mysql.database names no database for the test's row"
+    return ""
 
 
 @dataclass(frozen=True)
@@ -144,7 +155,7 @@ class DurabilityTest:
 
     def _request_before_deployment(self) -> GateRequest:
         task = f"the task of {app_id(self._site.mysql.app)} after its deployment"
-        return _request(data_host(self._site).name, task, self._site.mysql.volume)
+        return _request(data_host(self._site).name, task, ", ".join(host_data(mysql_app(self._site))))
 
     @property
     def _site(self) -> Site:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
+from typing import Any
 
 from runbook.errors import NotFound, RunbookError
 from runbook.facts import HostFacts, Unknown
@@ -64,6 +66,14 @@ class MySqlContainer:
             details=details,
         )
 
+    def port_for(self, inside: int) -> int:
+        """Return the host's port for a port in the container; without a mapping of it, the first port, or the same."""
+        if self.details and (
+            bound := (self.details.inspected["HostConfig"].get("PortBindings") or {}).get(f"{inside}/tcp")
+        ):
+            return next((port for port in self.ports if str(port) == bound[0]["HostPort"]), inside)
+        return next(iter(self.ports), inside)
+
     @property
     def short(self) -> str:
         """The id as `docker ps` prints it."""
@@ -96,6 +106,7 @@ class DataHost:
     problem: RunbookError | None = None
     written_by: data_version.Release | None = None
     image_release: data_version.Release | None = None
+    image_config: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     @classmethod
     def ask(cls, hosts: Hosts) -> DataHost:
@@ -109,18 +120,7 @@ class DataHost:
     def read(cls, site: Site, host: HostFacts) -> DataHost:
         """Read the host, also if no Docker runs on it. Raises FactUnknown and the errors of the connection."""
         volume, tag = site.mysql.volume, site.image(site.mysql.image).tag
-        host.load([AllContainers(), *data_version.facts_of(volume)])
-        entries = host.value(DirectoryEntries(volume))
-        directories = [entry.name for entry in entries or () if entry.kind == "directory"]
-        if "mysql" in directories:
-            state = "initialised"
-        elif entries is None:
-            state = "absent"
-        else:
-            state = "foreign" if entries else "empty"
-        data = cls(directory=state, database=site.mysql.database in directories)
-        data = replace(data, written_by=data_version.of_data(host, volume))
-
+        data = cls._of_directory(host, volume, site.mysql.database) if volume else cls()
         if isinstance(host[AllContainers()], Unknown) and docker_daemon(host) is None:
             return data
         listed = host.value(AllContainers())  # a daemon that runs but does not answer may have containers
@@ -136,7 +136,21 @@ class DataHost:
             image=image is not None,
             containers=tuple(map(MySqlContainer.of, host.existing(inspected))),
             image_release=data_version.of_environment(environment),
+            image_config=image.config if image else {},
         )
+
+    @classmethod
+    def _of_directory(cls, host: HostFacts, volume: str, database: str | None) -> DataHost:
+        host.load([AllContainers(), *data_version.facts_of(volume)])
+        entries = host.value(DirectoryEntries(volume))
+        directories = [entry.name for entry in entries or () if entry.kind == "directory"]
+        if "mysql" in directories:
+            state = "initialised"
+        elif entries is None:
+            state = "absent"
+        else:
+            state = "foreign" if entries else "empty"
+        return cls(directory=state, database=database in directories, written_by=data_version.of_data(host, volume))
 
     def of_app(self, site: Site) -> tuple[MySqlContainer, ...]:
         """Return the containers of the app, the newest first."""

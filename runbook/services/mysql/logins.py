@@ -16,6 +16,7 @@ from runbook.services.mysql.client import Account
 from runbook.services.mysql.prerequisites import PATIENCE
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
+from runbook.site.mysql_additions import is_published
 
 CLAIM = "no running MySQL refuses the passwords"
 
@@ -30,9 +31,13 @@ def not_refused(site: Site) -> CheckOutcome:
 
     Raises ServiceError if Marathon does not answer, or a server that may work.
     """
+    if not is_published(site.mysql):
+        return CheckOutcome(True, "the app publishes no port, so no login was tried")
     place = _server_of_the_data(site)
     if place is None:
-        return CheckOutcome(True, f"no server runs on {site.mysql.volume}, so no login was tried")
+        return CheckOutcome(
+            True, f"no server runs on {site.mysql.volume or data_host(site).name}, so no login was tried"
+        )
     try:
         for account, database in ((Account.root(site), None), (Account.of_app(site), site.mysql.database)):
             with place.server(site).session(account, database) as session:
@@ -45,6 +50,8 @@ def not_refused(site: Site) -> CheckOutcome:
         if not is_closed and place.state != "unhealthy":
             raise
         return CheckOutcome(True, f"the server does not work, so no login was tried: {error.message}")
+    if Account.of_app(site).user == "root":
+        return CheckOutcome(True, f"root logs in at {place}")
     return CheckOutcome(True, f"root and {site.mysql.user} log in at {place}")
 
 
@@ -52,7 +59,8 @@ def _server_of_the_data(site: Site) -> Placement | None:
     """Return the server that runs on the data which the parameters name. Other data may have other passwords."""
     with Marathon.of(site) as marathon:
         app = marathon.find(site.mysql.app)
-    if app is None or site.mysql.volume not in {path.rstrip("/") for path in host_data(app)}:
+    volume = site.mysql.volume
+    if app is None or (volume and volume not in {path.rstrip("/") for path in host_data(app)}):
         return None
     tasks = placed_tasks(site, site.mysql.app)
     try:

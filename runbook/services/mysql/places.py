@@ -46,7 +46,7 @@ class DataPlaces:
         own = app_id(site.mysql.app)
         directories = {site.mysql.volume, *(path for app in apps if app["id"] == own for path in directories_of(app))}
         directories |= {path for container in host.of_app(site) for path in container.volumes}
-        answers = hosts.examine(partial(_initialised, directories=sorted(directories)))
+        answers = hosts.examine(partial(_initialised, directories=sorted(filter(None, directories))))
         places = {place for answer in answers.values() if not isinstance(answer, Unknown) for place in answer}
         names = host_names(site)
         places -= {place for app in apps if app["id"] != own for place in _owned_by(app, names)}

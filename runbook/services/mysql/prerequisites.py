@@ -29,7 +29,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mysql import data_version
+from runbook.services.mysql import data_version, restart
 from runbook.services.mysql.host import DataHost, MySqlContainer, shares
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
 from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
@@ -46,7 +46,7 @@ PATIENCE = 20.0
 _PORT, _SLAVE, _CONTAINERIZER = "port on the host", "slave", "runs Docker tasks"
 TEMPORARY = frozenset({_PORT, _SLAVE, _CONTAINERIZER})
 """Prerequisites that may be met after waiting: a restarted slave registers again, and tasks end."""
-_OF_THE_DATA = frozenset({"one server per directory", "data directory", "the data stays"})
+_OF_THE_DATA = frozenset({"one server per directory", "data directory", "the data stays", "definition"})
 """Prerequisites that no section establishes, so that a plan fails without them."""
 
 _Result = tuple[Severity, str, str]
@@ -127,6 +127,13 @@ class Prerequisites:
             _CONTAINERIZER: self._containerizer,
             "how tasks are stopped": self._stop_timeout,
         }
+        if self.site.mysql.definition:
+            rules = {"definition": self._definition, **rules}
+        if self.site.mysql.volume is None:
+            for name in ("one server per directory", "data directory", "the data stays", "version"):
+                del rules[name]
+        if None in (self.site.mysql.volume, self.site.mysql.database):
+            del rules["database"]
         findings = []
         for name, rule in rules.items():
             try:
@@ -167,9 +174,20 @@ class Prerequisites:
 
     # one method per prerequisite
 
+    def _definition(self) -> _Result:
+        _answer(self.apps, "Marathon")
+        refusals = list(restart.dangers(self.site, self._deployed, self._desired, self._hostname))
+        if self._data_host.image:
+            refusals += restart.unfit_image(self.site, self._desired, self.host.image_config)
+        if not refusals:
+            return _ok(f"it starts one server, on {self._host_name}")
+        causes, hints = [item.cause for item in refusals], [item.hint for item in refusals]
+        return Severity.PROBLEM, "; ".join(causes), "; ".join(hints)
+
     def _memory(self) -> _Result:
         mem = f"{self.site.mysql.mem:g} MB"
-        if self.site.mysql.mem <= MYSQL_DOES_NOT_START:
+        is_inherited = self.site.mysql.definition and (self._deployed or {}).get("mem") == self.site.mysql.mem
+        if self.site.mysql.mem <= MYSQL_DOES_NOT_START and not is_inherited:
             return Severity.PROBLEM, f"{mem}: it does not start", "set mysql.mem: 1024"
         if self.site.mysql.mem < COMFORTABLE:
             text = f"{mem}: the server's defaults may need more, and then the kernel kills it (137)"
@@ -203,7 +221,7 @@ class Prerequisites:
             app["id"]
             for app in self.apps or ()
             if app["id"] != own
-            and any(shares(path, mysql.volume) for path in directories_of(app))
+            and any(shares(path, self._volume) for path in directories_of(app))
             and (not tied_to(app) or host_of.get(tied_to(app)) in (None, self._host_name))  # unknown is not elsewhere
         ]
         if others:
@@ -227,9 +245,7 @@ class Prerequisites:
     def _unknown_containers(self) -> list[MySqlContainer]:
         """Return the containers on the data directory that Marathon did not start, or whose task it no longer lists."""
         own, known = app_id(self.site.mysql.app), {task.id for task in MarathonApp.of(self._deployed or {}).tasks}
-        strangers = [
-            container for container in self._data_host.on_directory(self.site.mysql.volume) if container.app != own
-        ]
+        strangers = [container for container in self._data_host.on_directory(self._volume) if container.app != own]
         if self._deployed is None:
             return strangers
         lost = [c for c in self.host.of_app(self.site) if c.running and c.task not in known]
@@ -256,9 +272,10 @@ class Prerequisites:
         """Check that the server finds its current data, also if its app is suspended, has no task, or was deleted."""
         _answer(self.apps, "Marathon")
         deployed, desired = self._deployed, self._desired
-        before, after = _place_of_data(deployed or desired), _place_of_data(desired)
+        after = self._desired_place
+        before = _place_of_data(deployed) if deployed else after
         has_data = self._data_host.directory == "initialised"
-        others = ", ".join(map(str, self.places.other_than(DataPlace(self._host_name, self.site.mysql.volume))))
+        others = ", ".join(map(str, self.places.other_than(DataPlace(self._host_name, self._volume))))
         if not has_data and not before:
             return (
                 Severity.PROBLEM,
@@ -295,7 +312,7 @@ class Prerequisites:
         _answer(self.apps, "Marathon")
         deployed, desired, host = self._deployed, self._desired, self._data_host
         tag, has_data = image_of(desired), host.directory == "initialised"
-        keeps = deployed and image_of(deployed) == tag and _place_of_data(deployed) == _place_of_data(desired)
+        keeps = deployed and image_of(deployed) == tag and _place_of_data(deployed) == self._desired_place
         if keeps and not data_version.are_apart(host.image_release, host.written_by):  # a tag can move
             return _ok(f"the app keeps {tag}")
         if refused := data_version.refusal(tag, host.image_release, host.written_by, has_data=has_data):
@@ -314,11 +331,11 @@ class Prerequisites:
     def _database(self) -> _Result:
         name = self.site.mysql.database
         if self._data_host.directory == "initialised" and not self.host.database:
-            return (
-                Severity.WARNING,
-                f"the data does not contain {name}, and the image creates it only in an empty directory",
-                f"after the start: CREATE DATABASE {name}, and GRANT ALL ON {name}.* TO '{self.site.mysql.user}'@'%'",
-            )
+            hint = f"after the start: CREATE DATABASE {name}"
+            if user := self.site.mysql.user:
+                hint += f", and GRANT ALL ON {name}.* TO '{user}'@'%'"
+            text = f"the data does not contain {name}, and the image creates it only in an empty directory"
+            return Severity.WARNING, text, hint
         return _ok(f"{name} exists" if self.host.database else f"MYSQL_DATABASE={name} creates it")
 
     def _image(self) -> _Result:
@@ -364,8 +381,22 @@ class Prerequisites:
         return data_host(self.site).name
 
     @property
+    def _hostname(self) -> str:
+        return self.hostname or data_host(self.site).address
+
+    @property
+    def _volume(self) -> str:
+        assert self.site.mysql.volume is not None, "`findings` omits the prerequisites of the directory"
+        return self.site.mysql.volume
+
+    @property
     def _desired(self) -> App:
         return mysql_app(self.site, self.hostname)
+
+    @property
+    def _desired_place(self) -> str:
+        """The place of the data on `mysql.host`. An app that is not tied to it is refused by `_definition`."""
+        return _place_of_data({**self._desired, "constraints": [["hostname", "CLUSTER", self._hostname]]})
 
     @property
     def _deployed(self) -> App | None:
@@ -385,14 +416,14 @@ class Prerequisites:
     @property
     def _capacity(self) -> ClusterCapacity:
         """The slave with the data. Resources of the app's own tasks count as free: an upgrade releases them."""
-        capacity = _answer(self.slaves, "Mesos' leader").of_host(tied_to(self._desired))
+        capacity = _answer(self.slaves, "Mesos' leader").of_host(self._hostname)
         if self._deployed:
             capacity.release(MarathonApp.of(self._deployed))
         return capacity
 
     def _no_slave(self) -> _Result:
         hint = "start the slave with chapter 3, then run this again"
-        return Severity.PROBLEM, f"the slave of {self._host_name} is not registered as {tied_to(self._desired)}", hint
+        return Severity.PROBLEM, f"the slave of {self._host_name} is not registered as {self._hostname}", hint
 
 
 def _place_of_data(app: App) -> str:

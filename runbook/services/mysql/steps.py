@@ -1,6 +1,6 @@
 """MySQL's app (document 6.2), and the steps that prepare the host for it (6.1).
 
-Differences from the document's definition, and why:
+`mysql.definition` replaces the runbook's own definition. That differs from the document's as follows:
 
 - `MYSQL_DATABASE`: the image ignores the document's `MYSQL_DB`, so BucketList is missing in the document's own output.
 - No passwords in the definition. Marathon's API and web UI show everything under `env`, ZooKeeper stores it, and `ps`
@@ -40,32 +40,18 @@ from runbook.services.marathon.fit import registered_hostname
 from runbook.services.marathon.images import image_step
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
+from runbook.site.mysql_additions import DIRECTORY as DIRECTORY
+from runbook.site.mysql_additions import SECRETS as SECRETS
+from runbook.site.mysql_additions import binary_log_options as binary_log_options
+from runbook.site.mysql_additions import password_variables, secrets_volume, with_additions
+from runbook.site.mysql_definition import DATA as DATA
+from runbook.site.mysql_definition import PASSWORD as PASSWORD
+from runbook.site.mysql_definition import PASSWORDS, filled
+from runbook.site.mysql_definition import ROOT_PASSWORD as ROOT_PASSWORD
 from runbook.steps import Directory, File
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.permissions import ClosedToOthers
 from runbook.wording import plural
-
-DATA = "/var/lib/mysql"
-"""The image's data directory."""
-DIRECTORY = "/etc/runbook"
-"""The directory on the host that holds the passwords of apps."""
-SECRETS = "/run/runbook"
-"""The mount point of the password files in the container."""
-ROOT_PASSWORD = "MYSQL_ROOT_PASSWORD"
-PASSWORD = "MYSQL_PASSWORD"
-_COMMAND = (
-    f"for name in {ROOT_PASSWORD} {PASSWORD}; do "
-    f'if [ -r {SECRETS}/$name ]; then export "$name=$(cat {SECRETS}/$name)"; fi; unset ${{name}}_FILE; '
-    "done; exec docker-entrypoint.sh mysqld"
-)
-
-
-def binary_log_options(days: int | None) -> str:
-    """Return the options of mysqld. 5.7 and 8.4 each have only one for the expiry; `loose` lets the other pass."""
-    if days is None:
-        return ""
-    expiry = f"--loose-expire-logs-days={days} --loose-binlog-expire-logs-seconds={days * 86400}"
-    return f" --log-bin=binlog --server-id=1 --binlog-format=ROW {expiry}"
 
 
 def data_host(site: Site) -> HostParameters:
@@ -78,7 +64,7 @@ def data_host(site: Site) -> HostParameters:
 
 def secrets_directory(site: Site) -> str:
     """Return the host directory with the app's passwords: one file per password, named after its variable."""
-    return f"{DIRECTORY}/{site.mysql.app.strip('/').replace('/', '.')}"
+    return secrets_volume(site.mysql.app)["hostPath"]
 
 
 def slave_hostname(site: Site) -> str:
@@ -104,44 +90,9 @@ def mysql_app(site: Site, hostname: str = "") -> App:
     `hostname`: the `slave_hostname`; by default, the address of the host with the data.
     """
     mysql = site.mysql
-    return {
-        "id": mysql.app,
-        "cpus": mysql.cpus,
-        "mem": mysql.mem,
-        "instances": mysql.instances,
-        "cmd": _COMMAND + binary_log_options(mysql.binary_log_days),
-        "env": {
-            "MYSQL_USER": mysql.user,
-            "MYSQL_DATABASE": mysql.database,
-            **{f"{name}_FILE": f"{SECRETS}/{name}" for name in (ROOT_PASSWORD, PASSWORD)},
-        },
-        "container": {
-            "type": "DOCKER",
-            "docker": {
-                "image": site.image(mysql.image).tag,
-                "network": "BRIDGE",
-                "portMappings": [
-                    {"containerPort": mysql.container_port, "hostPort": mysql.host_port, "protocol": "tcp"}
-                ],
-            },
-            "volumes": [
-                {"containerPath": DATA, "hostPath": mysql.volume, "mode": "RW"},
-                {"containerPath": SECRETS, "hostPath": secrets_directory(site), "mode": "RO"},
-            ],
-        },
-        "constraints": [["hostname", "CLUSTER", hostname or data_host(site).address]],
-        "healthChecks": [
-            {
-                "protocol": "TCP",
-                "portIndex": 0,
-                "gracePeriodSeconds": 300,
-                "intervalSeconds": 10,
-                "timeoutSeconds": 5,
-                "maxConsecutiveFailures": 0,
-            }
-        ],
-        "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
-    }
+    definition = with_additions(mysql, site.improvements)
+    tag = site.image(mysql.image).tag
+    return {"id": mysql.app, **filled(definition, mysql, tag, hostname or data_host(site).address)}
 
 
 class DataDirectory(Directory):
@@ -166,8 +117,13 @@ class PasswordFile(File):
 
 
 def data_steps(site: Site) -> tuple[Step, ...]:
-    """Return the steps of 6.1 for the data directory on `data_host`. They need no secret."""
+    """Return the steps of 6.1 for the data directory on `data_host`. They need no secret.
+
+    There are none if the site has no MySQL, if its app is suspended, or if its data is in no directory of the host.
+    """
     volume = site.mysql.volume
+    if volume is None or not site.mysql.instances or site.mysql.image not in site.images:
+        return ()
     return DataDirectory(volume, mode="0700"), ContainerDirectory(volume), ClosedToOthers("MySQL's data", (volume,))
 
 
@@ -178,12 +134,17 @@ def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[Step
     Raises SecretError if a password cannot be resolved, and ParameterError if the image is not declared.
     """
     image = image_step(site, site.mysql.image)
-    passwords = {ROOT_PASSWORD: site.mysql.root_password, PASSWORD: site.mysql.password}
+    if not site.mysql.instances:
+        return ()
+    return image, *data_steps(site), *_password_steps(site, required)
+
+
+def _password_steps(site: Site, required: Sequence[Precondition]) -> tuple[Step, ...]:
+    if not site.improvements.mysql_password_files:
+        return ()
+    passwords = {name: getattr(site.mysql, PASSWORDS[name]) for name in password_variables(site.mysql)}
     directory = secrets_directory(site)
     return (
-        image,
-        DataDirectory(site.mysql.volume, mode="0700"),
-        ContainerDirectory(site.mysql.volume),
         Directory(DIRECTORY, mode="0700"),
         Directory(directory, mode="0700"),
         *(

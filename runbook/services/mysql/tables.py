@@ -11,13 +11,14 @@ from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow
 from runbook.services.mysql.client import MySqlCatalog
 from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
+from runbook.site.apps import masked_app
 from runbook.views.tables import Table
 
 
 def app_table(site: Site, hostname: str = "") -> Table:
     """Show the definition of the app, one field per row. `hostname`: as for `mysql_app`."""
     app = mysql_app(site, hostname)
-    rows = list(field_values(app).items())
+    rows = list(field_values(masked_app(app) if site.mysql.definition else app).items())
     return Table(pd.DataFrame(rows, columns=["field", "value"]), f"the app {app_id(app['id'])}")
 
 
@@ -51,15 +52,15 @@ def connection_table(site: Site, place: Placement) -> Table:
         ("host", place.address, f"{place.host}; it changes only if the data is moved (mysql.host)"),
         ("port", str(place.port), port),
         ("database", mysql.database, ""),
-        ("user", mysql.user, f"its password: {mysql.password}"),
-        ("administrator", "root", f"its password: {mysql.root_password}"),
+        ("user", mysql.password and mysql.user, f"its password: {mysql.password}"),
+        ("administrator", "root", f"its password: {mysql.root_password or 'none'}"),
         (
             "command",
-            f"mysql -h {place.address} -P {place.port} -u {mysql.user} -p {mysql.database}",
+            f"mysql -h {place.address} -P {place.port} -u {mysql.user or 'root'} -p {mysql.database or ''}".rstrip(),
             "it prompts for the password; as an argument the password would appear in the process list",
         ),
     ]
-    frame = pd.DataFrame(rows, columns=["for", "value", "note"])
+    frame = pd.DataFrame([row for row in rows if row[1]], columns=["for", "value", "note"])
     return Table(frame, "settings for external clients, until the task is restarted", states=("note",))
 
 

@@ -19,7 +19,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.shell import quote
-from runbook.services.common.drills import RememberedDrill
+from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.common.systems import with_systemd
 from runbook.services.docker.steps import one_at_a_time
@@ -188,6 +188,8 @@ class RegistryChapter(ChapterWithApps):
         self._surveyed = None
         hosts, claim = self.hosts(), "an image can be pushed and pulled back"
         drill = RememberedDrill(self.members, claim, self._drilled_parameters(), again or self.repeats_drills)
+        if off := why_off(self.site, drill.again):
+            return self.check(claim, lambda: CheckOutcome.not_applicable(off))
         if checks.only_stored(hosts) or (drill.why_not_due() and checks.has_test_image(self.site)):
             return self.check("the image pushed earlier is complete", lambda: checks.stored(hosts))
 

@@ -12,6 +12,7 @@ from typing import Any
 from runbook.errors import StepFailed
 from runbook.facts import Found, HostFacts
 from runbook.facts.container_files import EditedPaths, RegistryFiles
+from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.files import PathStatus, RealPath
 from runbook.remote.engine.step import Change, host_of
@@ -19,7 +20,7 @@ from runbook.remote.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables
-from runbook.steps.containers import Container, ServiceContainer
+from runbook.steps.containers import TASK_PREFIX, Container, ServiceContainer
 
 FILES = "/etc/registry"
 """The directory of certificate, key and htpasswd, on the host and in the container."""
@@ -118,7 +119,21 @@ class RegistryContainer(ServiceContainer):
                 change = self._with_images(change, settings, host)
         if change is None or change.kept:
             return change
+        if isinstance(host[DockerInfo()], Found) and not (inspected and inspected["State"]["Running"]):
+            self._refuse_second_registry(host)
         return replace(change, consequence="; ".join([change.consequence, *notes]))
+
+    def _refuse_second_registry(self, host: HostFacts) -> None:
+        """Raise StepFailed if a task of Mesos uses the directory of the images as its registry's storage."""
+        tasks = [row for row in host.value(RunningContainers()) or () if row.name.startswith(TASK_PREFIX)]
+        for task in host.existing(InspectedContainer(row.id) for row in tasks):
+            root = task.environment.get(ROOT_VARIABLE, STORAGE)
+            if task.mounts.get(root) == self._data_dir:
+                name = task.environment.get("MARATHON_APP_ID", task.name)
+                raise StepFailed(
+                    f"the app {name} runs a registry on {self._data_dir}, and {self.name} would be a second one",
+                    "remove the roles registry and registry_web from the parameters, or delete that app first",
+                )
 
     def fitted(self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts) -> RegistryContainer:
         """Return this step in the terms of a container that reaches the same effect with other mounts or variables."""

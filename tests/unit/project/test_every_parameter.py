@@ -49,6 +49,7 @@ from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import Site
 from runbook.site.arguments import validated
+from runbook.site.mysql_definition import TEMPLATE
 from runbook.site.own import OwnSection
 from runbook.site.schema import Parameters, SiteParameters
 from runbook.store import Recipients, policy
@@ -354,6 +355,11 @@ CASES: dict[str, Case] = {
     "mysql.database": Case("shop", apps),
     "mysql.volume": Case("/srv/mysql", apps),
     "mysql.binary_log_days": Case(7, apps),
+    "mysql.definition": Case(
+        TEMPLATE | {"labels": {"team": "shop"}},
+        apps,
+        {"mysql.user": "a", "mysql.database": "b", "mysql.volume": "/srv/db"},
+    ),
     "mysql.host": Case("node2", apps),
     **of_steps("registry", image="other", container="other", port=8300, container_port=5001),
     **of_steps("registry", data_dir="/srv/registry", delete_enabled=False),

@@ -2,8 +2,8 @@ name: demo
 hosts:
   - {name: a, address: 192.0.2.1, roles: [docker]}
 images:
-  a: {tag: registry, file: a.tar, sha256: "0000000000000000000000000000000000000000000000000000000000000000"}
-  b: {tag: "registry:latest", file: b.tar, sha256: "0000000000000000000000000000000000000000000000000000000000000000"}
+  a: {tag: registry, file: a.tar, sha256: "1111111111111111111111111111111111111111111111111111111111111111"}
+  b: {tag: "registry:latest", file: b.tar, sha256: "1111111111111111111111111111111111111111111111111111111111111111"}
   c: {tag: "Registry:2.3.0", file: c.tar, sha256: "0000000000000000000000000000000000000000000000000000000000000000"}
 
 #| images_without_a_version.yml:5: images.a.tag: 'registry' stands for a different image after each release

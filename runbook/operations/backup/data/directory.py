@@ -212,8 +212,11 @@ def objection_to(site: Site, path: str) -> str | None:
         return "it is not a plain path"
     mesos, zookeeper = site.mesos, site.zookeeper
     cluster = (mesos.master.work_dir, mesos.slave.work_dir, zookeeper.data_dir, zookeeper.home, state_path())
-    others = [
-        other for other in (*_SYSTEM, *cluster, site.mysql.volume, site.registry.data_dir) if overlap(path, other)
-    ]
+    reserved = [*_SYSTEM, *cluster]
+    if site.mysql.volume and site.mysql.image in site.images:
+        reserved.append(site.mysql.volume)
+    if site.having("registry"):
+        reserved.append(site.registry.data_dir)
+    others = [other for other in reserved if overlap(path, other)]
     others += [other for other in _SHARED if PurePosixPath(other).is_relative_to(path)]
     return f"it overlaps {others[0]}, which belongs to the host or the cluster" if others else None

@@ -24,6 +24,7 @@ from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.rules.messages import LOG
 from runbook.services.mysql.rules.server import containers, deployed, finding
 from runbook.services.mysql.steps import ROOT_PASSWORD, SECRETS, data_host
+from runbook.site.mysql_additions import is_published
 from runbook.wording import first, plural
 
 LONG = 10
@@ -128,12 +129,14 @@ def server_state(cluster: ClusterReading) -> ServerState:
     """Log in as root and as the app's user. Raises SecretError."""
     site, container = cluster.site, _serving(cluster)
     assert container is not None
-    port = next(iter(container.ports), site.mysql.container_port)
+    if not is_published(site.mysql):
+        return ServerState()
+    port = container.port_for(site.mysql.container_port)
     server = MySqlServer(data_host(site).address, port, container.app, cluster.patience or ANSWER_TIMEOUT)
     return ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
 
 
-def ask(server: MySqlServer, root: Account, user: Account, database: str) -> ServerState:
+def ask(server: MySqlServer, root: Account, user: Account, database: str | None) -> ServerState:
     """Return the state of a server. One that is silent is awaited once. Raises nothing."""
     state = ServerState()
     try:

@@ -90,7 +90,7 @@ def containers(cluster: ClusterReading) -> list[MySqlContainer]:
 def finding(site: Site, cause: KnownCause, evidence: str, **values: object) -> Finding:
     """Return a finding about MySQL's app, which a trouble of the host with the data may explain."""
     host = data_host(site).name
-    values = {"host": host, "directory": site.mysql.volume, **values}
+    values = {"host": host, "directory": site.mysql.volume or DATA, **values}
     return cause.finding(app_id(site.mysql.app), evidence, involves=[host], severity=None, **values)
 
 

@@ -259,9 +259,9 @@ def test_secrets_outside_the_environment_become_references(place: dict[str, Any]
 
 
 @pytest.mark.parametrize(
-    ("slaves", "host"), [({}, None), ({"b": "node2"}, None), ({"a": "node1", "b": "node2"}, "node2")]
+    ("slaves", "host"), [({}, None), ({"b": "node2"}, "node2"), ({"a": "node1", "b": "node2"}, "node2")]
 )
-def test_host_of_mysql_is_named_unless_default_or_unknown(slaves: dict[str, str], host: str | None) -> None:
+def test_host_of_mysql_is_named_unless_unknown(slaves: dict[str, str], host: str | None) -> None:
     app = SHOP | {"id": "/mysql", "container": {"docker": {"image": "mysql:5"}}}
     assert adopted([app | {"constraints": [["hostname", "CLUSTER", "b"]]}], slaves).mysql["host"] == host
 
@@ -287,11 +287,11 @@ def test_host_of_mysql_is_where_its_task_runs(
     docker = {"image": "mysql:5", "parameters": [{"key": "volume", "value": "/data/db:/var/lib/mysql"}]}
     app = SHOP | {"id": "/mysql", "container": {"docker": docker}, "tasks": [{"host": name} for name in running_on]}
     result = adopted([app | {"constraints": [["hostname", "CLUSTER", tied]]}], {"a": "node1", "c": "node3"})
-    assert (result.mysql["host"], result.mysql["volume"]) == (host, "/data/db")
+    assert result.mysql["host"] == host
     assert [finding.cause for finding in result.findings if finding.cause in (UNTIED, UNKNOWN_HOST)] == doubts
 
 
-@pytest.mark.parametrize(("volume", "env"), [("/srv/db", {}), ("named", {"MYSQL_ROOT_PASSWORD_FILE": "/run/root"})])
+@pytest.mark.parametrize(("volume", "env"), [("/srv/db", {}), ("named", {"MYSQL_RANDOM_ROOT_PASSWORD": "yes"})])
 def test_a_mysql_that_no_backup_dumps_is_named(volume: str, env: dict[str, str]) -> None:
     docker = {"image": "mariadb:10", "parameters": [{"key": "volume", "value": f"{volume}:/var/lib/mysql"}]}
     result = adopted([SHOP | {"container": {"docker": docker}, "env": env}], {})
@@ -312,7 +312,7 @@ def test_mysql_as_in_the_document() -> None:
     environment = {"MYSQL_ROOT_PASSWORD": "password", "MYSQL_USER": "test", "MYSQL_DB": "BucketList"}
     app = {"id": "/mysql", "cpus": 0.5, "mem": 1024, "instances": 1, "env": environment}
     result = adopted([{**app, "container": {"type": "DOCKER", "docker": docker}}], {})
-    assert result.mysql["database"] == "BucketList"
+    assert "database" not in result.mysql
     assert result.images == {"mysql": "mysql"}
     assert sum(finding.cause.startswith("6.2: ") for finding in result.findings) == 3
 

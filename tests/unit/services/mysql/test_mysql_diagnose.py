@@ -234,7 +234,7 @@ def test_files_and_containers_that_expose_a_password_are_found(
     tmp_path: Path, shell: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("runbook.remote.ssh.state_directory.STATE_DIR", str(tmp_path / "state"))
-    monkeypatch.setattr("runbook.services.mysql.steps.DIRECTORY", str(tmp_path / "etc"))
+    monkeypatch.setattr("runbook.site.mysql_additions.DIRECTORY", str(tmp_path / "etc"))
     parameters = site()
     updates = tmp_path / "mesos/meta/slaves/S0/task.updates"
     updates.parent.mkdir(parents=True)

@@ -129,7 +129,7 @@ def test_undeclared_image_is_refused() -> None:
 
 
 def test_host_gets_image_directory_and_files_that_only_root_can_read() -> None:
-    image, data, _, directory, files, root, user, _ = preparation(site())
+    image, data, _, _, directory, files, root, user, _ = preparation(site())
     assert isinstance(image, Image)
     assert image.tag == "mysql:5.7.13"
     assert data == DataDirectory("/opt/mysql", mode="0700")

@@ -1,0 +1,138 @@
+"""What the runbook adds to the definition of MySQL's app: the binary log, password files, and a health check.
+
+`runbook.services.mysql.steps` has the reasons. Mesos runs `cmd` with /bin/sh in place of the image's entrypoint, and
+passes `args` to the entrypoint (src/docker/docker.cpp of Mesos 0.28.0).
+"""
+
+from __future__ import annotations
+
+import copy
+import json
+import re
+from collections.abc import Iterable, Iterator
+
+from runbook.site.mysql_definition import (
+    ENTRYPOINT,
+    PASSWORDS,
+    START,
+    TEMPLATE,
+    Definition,
+    is_on_host_network,
+    server_mapping,
+    value_at,
+)
+from runbook.site.schema import ImprovementParameters, MySqlParameters
+
+DIRECTORY = "/etc/runbook"
+"""The directory on the host that holds the passwords of apps."""
+SECRETS = "/run/runbook"
+"""The mount point of the password files in the container."""
+_ENDS_WITH_SERVER = re.compile(r"\b(mysqld|mysqld_safe|mariadbd)( +-[^\s;&|<>#'\"`()]+)*\Z")
+
+
+def with_additions(mysql: MySqlParameters, improvements: ImprovementParameters) -> Definition:
+    """Return the definition with what is switched on. It still has its placeholders."""
+    app = copy.deepcopy(base(mysql))
+    if options := binary_log_options(mysql.binary_log_days):
+        if app.get("args"):
+            app["args"] += options.split()
+        else:
+            app["cmd"] = (app.get("cmd") or START) + options
+    if improvements.mysql_password_files:
+        variables = password_variables(mysql)
+        for name in variables:
+            del app["env"][name]
+            app["env"][f"{name}_FILE"] = f"{SECRETS}/{name}"
+        if app.get("args"):
+            app["args"] = [*reading_arguments(variables), *app["args"]]
+        else:
+            app["cmd"] = reading_command(variables) + (app.get("cmd") or START)
+        app["container"].setdefault("volumes", []).append(secrets_volume(mysql.app))
+    if improvements.mysql_health_check:
+        app.setdefault("healthChecks", []).append(health_check(app, mysql.container_port))
+    return app
+
+
+def obstacles(mysql: MySqlParameters, improvements: ImprovementParameters) -> Iterator[tuple[str, str, str]]:
+    """Yield field, message and hint for each addition that is switched on and does not fit the definition."""
+    app = base(mysql)
+    command = app.get("cmd") or START
+    if mysql.binary_log_days:
+        if app.get("args"):
+            takes_options = re.match(r"-|(\S*/)?(mysqld|mysqld_safe|mariadbd)\Z", str(app["args"][0]))
+        else:
+            takes_options = _ENDS_WITH_SERVER.search(str(command))
+        if not takes_options or re.search(r"log[-_]bin\b(?!-)|server[-_]id", str([command, app.get("args")])):
+            message = "the command in mysql.definition does not end with mysqld, or sets log-bin or server-id itself"
+            yield "mysql.binary_log_days", message, "remove it, and write the options of the log into that command"
+    if improvements.mysql_password_files and (cause := against_password_files(app, password_variables(mysql))):
+        yield "improvements.mysql_password_files", f"mysql.definition {cause}", "change that, or set this to false"
+    if improvements.mysql_health_check and not is_published(mysql):
+        hint = "add a port mapping to it, or set this to false"
+        yield "improvements.mysql_health_check", "mysql.definition publishes no port that Marathon could check", hint
+
+
+def against_password_files(app: Definition, variables: list[str]) -> str:
+    """Return why a definition cannot read these variables from files; empty if it can."""
+    options = {item.get("key") for item in value_at(app, ("container", "docker", "parameters")) or ()}
+    if not variables:
+        return f"has no password in {' or '.join(PASSWORDS)}"
+    if isinstance(app.get("cmd"), dict):
+        return "has a secret in its cmd"
+    if options & {"user", "entrypoint"} or app.get("user", "root") != "root":
+        return "sets a user or an entrypoint, but the files are read by a shell that runs as root"
+    if any(name in json.dumps(app.get("healthChecks")) for name in variables):
+        return "has a health check that reads a password from the environment"
+    return ""
+
+
+def base(mysql: MySqlParameters) -> Definition:
+    """Return the definition without additions."""
+    return mysql.definition or TEMPLATE
+
+
+def is_published(mysql: MySqlParameters) -> bool:
+    """Return whether the server has a port on its host."""
+    return is_on_host_network(base(mysql)) or server_mapping(base(mysql), mysql.container_port) is not None
+
+
+def password_variables(mysql: MySqlParameters) -> list[str]:
+    """Return the variables of the definition that password files replace."""
+    environment = base(mysql).get("env") or {}
+    return [name for name, parameter in PASSWORDS.items() if environment.get(name) and getattr(mysql, parameter)]
+
+
+def reading_command(variables: Iterable[str]) -> str:
+    """Return the beginning of a `cmd` that reads these variables from their files."""
+    return (
+        f"for name in {' '.join(variables)}; do "
+        f'if [ -r {SECRETS}/$name ]; then export "$name=$(cat {SECRETS}/$name)"; fi; unset ${{name}}_FILE; '
+        "done; "
+    )
+
+
+def reading_arguments(variables: Iterable[str]) -> list[str]:
+    """Return the same for `args`: an update cannot replace them with a `cmd`."""
+    return ["sh", "-c", f'{reading_command(variables)}exec {ENTRYPOINT} "$@"', "sh"]
+
+
+def secrets_volume(app: str) -> dict[str, str]:
+    """Return the volume with the password files of the app with this id."""
+    return {"containerPath": SECRETS, "hostPath": f"{DIRECTORY}/{app.strip('/').replace('/', '.')}", "mode": "RO"}
+
+
+def health_check(app: Definition, port: int) -> Definition:
+    """Return the health check for a server that listens on `port` in its container."""
+    target: Definition = {"port": port}
+    if mapping := server_mapping(app, port):
+        target = {"portIndex": mapping[-1]}
+    schedule = {"gracePeriodSeconds": 300, "intervalSeconds": 10, "timeoutSeconds": 5}
+    return {"protocol": "TCP", **target, **schedule, "maxConsecutiveFailures": 0}
+
+
+def binary_log_options(days: int | None) -> str:
+    """Return the options of mysqld. 5.7 and 8.4 each have only one for the expiry; `loose` lets the other pass."""
+    if days is None:
+        return ""
+    expiry = f"--loose-expire-logs-days={days} --loose-binlog-expire-logs-seconds={days * 86400}"
+    return f" --log-bin=binlog --server-id=1 --binlog-format=ROW {expiry}"
