@@ -31,6 +31,38 @@ docker exec -i "$container" sh -c 'read -r word; MYSQL_PWD=$word mysql -N -u cle
 
 
 @dataclass(frozen=True)
+class Traces:
+    """What a change would leave on any lab. Each key begins with the node."""
+
+    files: dict[str, str]
+    processes: dict[str, str]
+    containers: dict[str, str]
+    tasks: dict[str, str]
+
+    @classmethod
+    def read(cls, lab: Lab, ask: Ask) -> Traces:
+        daemons = PROCESSES | {"rsyslog": "^/usr/sbin/rsyslogd"}
+        scripts = (
+            FILES.replace("%T@", "%T@ %m %u %g"),
+            "\n".join(f"echo {name} $(pgrep -of '{pattern}' || echo none)" for name, pattern in daemons.items()),
+            "docker ps -q | xargs -r docker inspect --format '{{.Name}} {{.State.StartedAt}}'",
+            r"grep -aszH ^MESOS_EXECUTOR_ID= /proc/[0-9]*/environ | tr '\0' '\n' | sed 's/.*=//; s/$/ runs/'",
+        )
+
+        def values(script: str) -> dict[str, str]:
+            lines = [(node, *line.split(" ", 1)) for node in lab.nodes for line in ask(node, script).splitlines()]
+            assert lines, script
+            return {f"{node.name} {name}": value for node, name, value in lines}
+
+        return cls(*map(values, scripts))
+
+    def since(self, earlier: Traces) -> Traces:
+        """Return what differs, with its current value."""
+        pairs = zip(vars(self).values(), vars(earlier).values(), strict=True)
+        return Traces(*({key: now.get(key, "gone") for key, _ in now.items() ^ old.items()} for now, old in pairs))
+
+
+@dataclass(frozen=True)
 class Inventory:
     """The state of a cluster at one time. Keys of `pids` and `settings` begin with the node and the daemon."""
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from chapters import changed, run_notebook
+from asking import Ask
+from chapters import changed
+from inventory import Traces
+from workstation import Workstation, assert_idle
 
 from rehearsal import Lab
-from runbook.findings import Severity
 from runbook.operations.adopt import Access, Adoption, adopt
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
@@ -40,9 +42,34 @@ def test_parameters_are_those_of_the_cluster(site: Site, adoption: Adoption, tmp
     assert site.apps.keys() <= adoption.site.apps.keys()
 
 
-def test_verify_finds_no_difference(adoption: Adoption, tmp_path: Path) -> None:
-    assert [finding for finding in adoption.findings if finding.severity is Severity.PROBLEM] == []
-    for chapter in (1, 2, 3, 4):
-        journal = run_notebook(chapter, tmp_path / str(chapter), adoption.site.file, "verify")
-        assert journal.statuses.keys() <= {"ok", "skipped"}
-        assert [end["outcome"] for end in journal.having("chapter_finished")] == ["ok"]
+@pytest.fixture(scope="module")
+def workstation(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Workstation:
+    return Workstation.adopting(lab, "node2", tmp_path_factory.mktemp("workstation"))
+
+
+def test_plan_verify_and_apply_leave_everything_as_it_is(workstation: Workstation, lab: Lab, ask: Ask) -> None:
+    traces = Traces.read(lab, ask)
+    assert_idle(workstation.record("plan", "plan", "shop.yml"))
+    assert_idle(workstation.record("verify", "verify", "shop.yml"))
+    assert_idle(workstation.record("apply", "apply", "shop.yml", "--yes"))
+    assert Traces.read(lab, ask) == traces
+
+
+def test_a_flag_changes_nothing_else(workstation: Workstation, lab: Lab, ask: Ask) -> None:
+    traces = Traces.read(lab, ask)
+    workstation.apply_line("marathon.flags.max_tasks_per_offer", 3, "4")
+    now = Traces.read(lab, ask).since(traces)
+    workstation.apply_line("marathon.flags.max_tasks_per_offer", None, "4")
+    assert now.files.keys() == {f"{node.name} /etc/marathon/conf/max_tasks_per_offer" for node in lab.nodes}
+    assert now.processes.keys() == {f"{node.name} marathon" for node in lab.nodes}
+    assert (now.containers, now.tasks) == ({}, {})
+
+
+def test_only_the_drills_are_left_to_switch_on(
+    adoption: Adoption, workstation: Workstation, lab: Lab, ask: Ask
+) -> None:
+    assert [name for name, is_on in adoption.site.improvements if not is_on] == ["drills"]
+    traces = Traces.read(lab, ask)
+    workstation.apply_line("improvements.drills", True, "4-7")
+    now = Traces.read(lab, ask).since(traces)
+    assert (now.files, now.processes) == ({}, {})

@@ -9,19 +9,17 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
-import sys
 import tarfile
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from operator import attrgetter
 from pathlib import Path
 
 import pytest
 import yaml
 from asking import Ask
-from chapters import CHECKOUT, Journal
-from inventory import Inspector, Inventory
+from chapters import Journal
+from inventory import Inspector, Inventory, Traces
+from workstation import Workstation, assert_idle
 
 from rehearsal import Lab
 from rehearsal.layouts import LAYOUTS
@@ -124,40 +122,6 @@ TRUE_WARNINGS = {"daemon.not-at-boot"}
 """What the daily check rightly warns of in some layouts."""
 
 
-@dataclass(frozen=True)
-class Workstation:
-    """Runs commands in `directory`, with the passwords of MySQL. pytest shows their output after a failure."""
-
-    directory: Path
-    environment: dict[str, str] = field(repr=False)
-
-    def run(self, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> str:
-        command = [Path(sys.executable).with_name("runbook"), *words]
-        result = subprocess.run(
-            command, cwd=self.directory, env=self.environment, input="", capture_output=True, text=True, check=False
-        )
-        print("$ runbook", *words, f"\n{result.stdout}{result.stderr}")
-        assert result.returncode in statuses
-        return result.stdout
-
-    def operate(self, outputs: str, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> str:
-        """Run a command that leaves a record, and return its output."""
-        return self.run(*words, "--outputs", outputs, "--notebooks", CHECKOUT / "notebooks", statuses=statuses)
-
-    def record(self, outputs: str, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> Path:
-        """Run a command that leaves a record, and return that."""
-        self.operate(outputs, *words, statuses=statuses)
-        (record,) = (self.directory / outputs).glob("[!.]*/")
-        return record
-
-    def edited(self, name: str, section: str, **values: object) -> str:
-        """Write `shop.yml` with other values in a section, and return the name of the new file."""
-        parameters = yaml.safe_load((self.directory / "shop.yml").read_text())
-        parameters.setdefault(section, {}).update(values)
-        (self.directory / f"{name}.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
-        return f"{name}.yml"
-
-
 @pytest.fixture(scope="module", params=FIRST_HOST)
 def inspector(request: pytest.FixtureRequest, lab: Lab, ask: Ask) -> Iterator[Inspector]:
     lab.reset(lab.nodes[0])  # a layout that is there already may have been taken over
@@ -175,40 +139,14 @@ def before(inspector: Inspector) -> Inventory:
 def workstation(
     inspector: Inspector, before: Inventory, lab: Lab, tmp_path_factory: pytest.TempPathFactory
 ) -> Workstation:
-    """A directory with `shop.yml`, as `adopt` wrote it, and with the one setting that the double of the slave needs."""
-    files = lab.directory
-    passwords = {
-        "RUNBOOK_MYSQL_PASSWORD": files.mysql_password.read_text().strip(),
-        "RUNBOOK_MYSQL_ROOT_PASSWORD": files.mysql_root_password.read_text().strip(),
-    }
-    workstation = Workstation(tmp_path_factory.mktemp(inspector.layout.name), os.environ | passwords)
-    access = "--ssh-config", "none", "--key", files.user_key, "--known-hosts", files.known_hosts
-    file = workstation.directory / "shop.yml"
-    workstation.run(
-        "adopt", lab.node(FIRST_HOST[inspector.layout.name]).address, *access, "--output", file, statuses=(0, 3)
-    )
-    parameters = yaml.safe_load(file.read_text())
-    parameters["mesos"]["slave"]["allow_cgroup_v2"] = Site.load(lab.site_file).mesos.slave.allow_cgroup_v2
-    file.write_text(yaml.safe_dump(parameters, sort_keys=False))
-    return workstation
+    name = inspector.layout.name
+    return Workstation.adopting(lab, FIRST_HOST[name], tmp_path_factory.mktemp(name))
 
 
 @pytest.fixture(scope="module")
 def backup(workstation: Workstation) -> Path:
     """The record of a backup into `store`."""
     return workstation.record("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
-
-
-@pytest.fixture(scope="module")
-def plan(workstation: Workstation) -> Path:
-    return workstation.record("plan", "rollout", "shop.yml")
-
-
-@pytest.fixture(scope="module")
-def after(workstation: Workstation, plan: Path, inspector: Inspector) -> Inventory:
-    """The cluster after an apply that may do only what the plan showed."""
-    workstation.record("apply", "rollout", "shop.yml", "--mode", "apply", "--plan", plan)
-    return inspector.inventory()
 
 
 def test_the_layout_has_tasks_rows_and_images(before: Inventory, inspector: Inspector, lab: Lab) -> None:
@@ -285,58 +223,20 @@ def test_export_has_every_app_and_the_data_of_mysql(workstation: Workstation) ->
     assert data == {"/shop/web": [], "/shop/worker": [], "/shop/db": ["/srv/mysql"]}
 
 
-@taken_over
-def test_the_plan_interrupts_only_mysql(plan: Path, before: Inventory) -> None:
-    """MySQL must restart for its passwords to leave Marathon's API. `kill-task` is the optional proof of 6.4."""
-    gates = Journal.of(plan).having("gate_expected")
-    assert [(gate["chapter"], gate["name"]) for gate in gates] == [("6", "restart-stateful-app"), ("6", "kill-task")]
-    assert "env.MYSQL_PASSWORD" in gates[0]["question"]
-    assert {row["task"] for row in gates[0]["table"]} == before.tasks["shop_db"]
-
-
-@pytest.mark.usefixtures("plan")
-@taken_over
-def test_nothing_has_changed_before_the_apply(before: Inventory, inspector: Inspector) -> None:
+def test_plan_verify_and_apply_leave_everything_as_it_is(
+    workstation: Workstation, before: Inventory, inspector: Inspector, lab: Lab, ask: Ask
+) -> None:
+    traces = Traces.read(lab, ask)
+    assert_idle(workstation.record("plan", "plan", "shop.yml"))
+    assert_idle(workstation.record("verify", "verify", "shop.yml"))
+    assert_idle(workstation.record("apply", "apply", "shop.yml", "--yes"))
+    assert Traces.read(lab, ask) == traces
     assert inspector.inventory() == before
 
 
 @taken_over
-def test_an_apply_keeps_tasks_rows_and_images(before: Inventory, after: Inventory) -> None:
-    assert after.rows == before.rows
-    assert after.images.items() >= before.images.items()
-    (database,) = after.tasks["shop_db"]
-    assert after.tasks == before.tasks | {"shop_db": {database}}
-
-
-@taken_over
-def test_an_apply_keeps_the_settings(before: Inventory, after: Inventory) -> None:
-    assert {name: after.settings.get(name) for name in before.settings} == before.settings
-
-
-@taken_over
-def test_a_second_apply_changes_nothing(workstation: Workstation, after: Inventory, inspector: Inspector) -> None:
-    record = workstation.record("again", "rollout", "shop.yml", "--mode", "apply")
-    assert Journal.of(record).statuses.keys() <= {"ok", "skipped", "kept"}  # kept: the units of the other tool
-    assert inspector.inventory() == after
-
-
-@pytest.mark.usefixtures("after")
-@taken_over
-def test_verify_finds_no_drift_once_the_units_are_allowed(workstation: Workstation) -> None:
-    parameters = yaml.safe_load((workstation.directory / "shop.yml").read_text())
-    units = [f"{name}.service" for name in ("mesos-master", "mesos-slave", "marathon", "docker")]
-    sections = [parameters["mesos"].setdefault(name, {}) for name in ("master", "slave")]
-    sections += [parameters.setdefault(name, {}) for name in ("marathon", "docker")]
-    for section in sections:
-        section["allowed_drop_ins"] = [*section.get("allowed_drop_ins", ()), *units]
-    (workstation.directory / "allowed.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
-    record = workstation.record("verify", "rollout", "allowed.yml", "--mode", "verify")
-    assert Journal.of(record).statuses.keys() <= {"ok", "skipped"}
-
-
-@taken_over
 def test_a_restart_of_zookeeper_and_a_new_registry_keep_everything_else(
-    workstation: Workstation, after: Inventory, inspector: Inspector
+    workstation: Workstation, before: Inventory, inspector: Inspector
 ) -> None:
     parameters = yaml.safe_load((workstation.directory / "shop.yml").read_text())
     parameters["zookeeper"]["init_limit"] = 20
@@ -344,12 +244,14 @@ def test_a_restart_of_zookeeper_and_a_new_registry_keep_everything_else(
     (workstation.directory / "edited.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
     workstation.record("edited", "rollout", "edited.yml", "--mode", "apply", "--yes", "--chapters", "1,7")
     now = inspector.inventory()
-    assert {name.split()[1] for name, _ in now.pids.items() - after.pids.items()} >= {"zookeeper", "registry"}
+    assert {name.split()[1] for name, _ in now.pids.items() - before.pids.items()} >= {"zookeeper", "registry"}
     changed = {
-        name.split()[2] for name in after.settings | now.settings if now.settings.get(name) != after.settings.get(name)
+        name.split()[2]
+        for name in before.settings | now.settings
+        if now.settings.get(name) != before.settings.get(name)
     }
     assert changed == {"initLimit", "REGISTRY_STORAGE_DELETE_ENABLED"}
-    assert (now.tasks, now.rows, now.images) == (after.tasks, after.rows, after.images)
+    assert (now.tasks, now.rows, now.images) == (before.tasks, before.rows, before.images)
 
 
 # Debian: node3 has no systemd
@@ -497,3 +399,82 @@ def test_data_and_apps_are_restored(
     now = inspector.inventory()
     assert (now.rows, now.images, now.pids) == (before.rows, before.images, before.pids)
     assert len(now.tasks["shop_worker"]) == 3
+
+
+# One line after the other. These tests come last: they change the cluster for good.
+
+changeable = pytest.mark.layouts("ansible", "puppet", "chef", "debian")
+
+
+@pytest.fixture(scope="module")
+def operator(inspector: Inspector, lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Workstation:
+    """A workstation that has adopted the cluster as the earlier tests have left it."""
+    return Workstation.adopting(lab, "node1", tmp_path_factory.mktemp("operator"))
+
+
+def with_systemd(inspector: Inspector, count: int = 3) -> list[str]:
+    names = [node.name for node in inspector.lab.nodes[:count]]
+    return names[:2] if inspector.layout.name == "debian" else names
+
+
+@changeable
+def test_a_flag_changes_nothing_else(operator: Workstation, inspector: Inspector, lab: Lab, ask: Ask) -> None:
+    before, traces = inspector.inventory(), Traces.read(lab, ask)
+    operator.apply_line("marathon.flags.max_tasks_per_offer", 3, "1-5")
+    nodes, now = with_systemd(inspector, inspector.layout.members), inspector.inventory()
+    assert now.settings == before.settings | {f"{node} marathon max_tasks_per_offer": "3" for node in nodes}
+    changed = Traces.read(lab, ask).since(traces)
+    assert changed.processes.keys() == {f"{node} marathon" for node in nodes}
+    assert sorted(name.split()[0] for name in changed.files) == nodes
+    assert (changed.containers, now.tasks) == ({}, before.tasks)
+
+
+@changeable
+def test_log_rotation_restarts_only_rsyslog(operator: Workstation, inspector: Inspector, lab: Lab, ask: Ask) -> None:
+    traces, nodes = Traces.read(lab, ask), with_systemd(inspector)
+    operator.apply_line("improvements.log_rotation", True, "2")
+    changed = Traces.read(lab, ask).since(traces)
+    paths = ("/etc/rsyslog.d/mesos.conf", "/etc/logrotate.d/mesos")
+    assert changed.files.keys() == {f"{node} {path}" for node in nodes for path in paths}
+    assert changed.processes.keys() == {f"{node} rsyslog" for node in nodes}
+
+
+@changeable
+def test_libprocess_ip_restarts_only_marathon(operator: Workstation, inspector: Inspector, lab: Lab, ask: Ask) -> None:
+    traces, nodes = Traces.read(lab, ask), with_systemd(inspector, inspector.layout.members)
+    operator.apply_line("improvements.libprocess_ip", True, "4")
+    changed = Traces.read(lab, ask).since(traces)
+    assert changed.processes.keys() == {f"{node} marathon" for node in nodes}
+    for node in map(lab.node, nodes):
+        variables = ask(node, f"tr '\\0' '\\n' </proc/{changed.processes[f'{node.name} marathon']}/environ")
+        assert f"LIBPROCESS_IP={node.address}" in variables.splitlines()
+
+
+@changeable
+def test_each_offer_for_mysql_adds_one_thing(operator: Workstation, inspector: Inspector, lab: Lab, ask: Ask) -> None:
+    node, port = lab.node("node1"), VALUES[inspector.layout.name].get("marathon.http_port", 8080)
+
+    def app() -> tuple[bool, bool]:
+        """Return whether it has a health check, and whether it shows a password."""
+        text = ask(node, f"curl -fsS http://{node.address}:{port}/v2/apps/shop/db")
+        return bool(json.loads(text)["app"]["healthChecks"]), operator.environment["RUNBOOK_MYSQL_PASSWORD"] in text
+
+    before = inspector.inventory()
+    assert app() == (False, True)
+    operator.apply_line("improvements.mysql_health_check", True, "6")
+    assert app() == (True, True)
+    operator.apply_line("improvements.mysql_password_files", True, "6")
+    assert app() == (True, False)
+    now = inspector.inventory()
+    assert (now.rows, now.pids) == (before.rows, before.pids)
+    assert now.tasks == before.tasks | {"shop_db": now.tasks["shop_db"]}
+
+
+@changeable
+def test_the_drills_kill_only_mysql(operator: Workstation, inspector: Inspector) -> None:
+    before = inspector.inventory()
+    operator.apply_line("improvements.drills", True, "4-7")
+    now = inspector.inventory()
+    assert {app for app in now.tasks if now.tasks[app] != before.tasks[app]} == {"shop_db"}
+    assert (now.rows, now.pids) == (before.rows, before.pids)
+    assert_idle(operator.record("verify", "verify", "shop.yml"))
