@@ -37,7 +37,7 @@ def _mistakes(draft: Draft) -> Iterator[tuple[str, str, str, str]]:
             yield host, "3.2: the slave has no work_dir", evidence, hint
     for host, survey in draft.having("registry").items():
         if not (survey.containers.registry or {}).get("delete_enabled"):
-            evidence = "the first of the two commands `docker run --name registry` was used"
+            evidence = "REGISTRY_STORAGE_DELETE_ENABLED is not true"
             hint = "set registry.delete_enabled: true, and run chapter 7"
             yield host, "7.3: the registry refuses deletions", evidence, hint
     for host, survey in draft.having("registry_web").items():

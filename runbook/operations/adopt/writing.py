@@ -22,6 +22,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 from runbook.operations.adopt.draft import Location, Section
 from runbook.site.characters import lookalike
 from runbook.site.schema import SiteParameters
+from runbook.site.values import as_switch
 
 HEADER = """\
 # The parameters of the cluster {name}, as `runbook adopt` read them from its hosts. Values that equal the defaults are
@@ -82,8 +83,8 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
     """Return a value as ruamel.yaml writes it, with a comment for each field of `model`, and lists on one line."""
     if isinstance(value, float) and value.is_integer():
         return int(value)
-    if isinstance(value, str) and lookalike(value):
-        return DoubleQuotedScalarString(value)  # without quotes, the reader takes some for mistyped punctuation
+    if isinstance(value, str) and (lookalike(value) or as_switch(value) != value):
+        return DoubleQuotedScalarString(value)  # without quotes, it reads as mistyped punctuation, or as a switch
     if isinstance(value, list | tuple):
         items = CommentedSeq(_commented(item, None, (*place, index), notes) for index, item in enumerate(value))
         if not any(isinstance(item, Mapping) for item in value):
@@ -92,6 +93,8 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
     if not isinstance(value, Mapping):
         return value
     commented = CommentedMap()
+    if place[:-1] == ("as_found",) and len(f"{place[-1]}{value}") < WIDTH:
+        commented.fa.set_flow_style()
     for key, inner in ((_commented(key, None, place, notes), inner) for key, inner in value.items()):
         known = model is not None and key in model.model_fields
         commented[key] = _commented(inner, _model(model, key) if model and known else None, (*place, key), notes)

@@ -14,6 +14,8 @@ from datetime import UTC, datetime
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import LinkStatus, PathStatus
 from runbook.facts.logs import JournalLines, LogEnd, MatchingLines
+from runbook.facts.processes import Process
+from runbook.facts.system import Clock
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.daemon.directories import DaemonDirectories
@@ -30,6 +32,9 @@ DELIVERY_CHECK = "runbook: delivery check"
 
 _LEVELS = ("INFO", "WARNING", "ERROR", "FATAL")
 _NO_LOG = "nothing yet"
+_KEPT = 3600.0
+"""Seconds after the start of a daemon from which on a rotation or a cleanup may have taken its first lines."""
+_JOURNAL_LINES = 5000
 
 
 def _path_on(host: HostFacts, directory: LogDirectory) -> str:
@@ -45,6 +50,30 @@ def level_on(host: HostFacts, directory: LogDirectory) -> str:
         return "INFO"
     flag = Flags.read(directory.source, host).effective.get("logging_level")
     return flag.value if flag and flag.value in _LEVELS else "INFO"
+
+
+def why_not_logged(host: HostFacts, directory: LogDirectory) -> str:
+    """Return why no file has the INFO lines of a daemon; an empty text if one should. Raises StepFailed."""
+    if (level := level_on(host, directory)) != "INFO":
+        return f"not logged with logging_level {level}"
+    return "not logged to a file without log_dir" if _lacks_log_dir(host, directory) else ""
+
+
+def _lacks_log_dir(host: HostFacts, directory: LogDirectory) -> bool:
+    if isinstance(directory, str):
+        return False
+    running = Flags.read(directory.source, host).running
+    return bool(running) and "log_dir" not in running
+
+
+def _age(host: HostFacts, directory: LogDirectory) -> float:
+    """Return the seconds for which a daemon has run; 0 if it does not. Raises FactUnknown."""
+    daemon = None if isinstance(directory, str) else Flags.read(directory.source, host).launch.process
+    process = host.value(Process(daemon.pid)) if daemon else None
+    if process is None:
+        return 0.0
+    clock = host.need(Clock())
+    return clock.now - clock.time_of(process.started)
 
 
 def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
@@ -144,7 +173,7 @@ Milestones = Mapping[str, re.Pattern[str]]
 class Reached:
     """The milestones in one log, each with its detail; or the `problem` that kept the log from being read.
 
-    `is_logged`: False if the daemon's `logging_level` drops milestones, so that their absence shows nothing.
+    `is_logged`: False if the daemon's flags drop milestones, or its log has lost them, so that their absence shows nothing.
     """
 
     details: Mapping[str, str]
@@ -168,15 +197,26 @@ def reached_milestones(
     """Return the milestones found in each host's current log, by host name."""
 
     def read(host: HostFacts) -> Reached:
-        if (level := level_on(host, directory)) != "INFO":
-            return Reached({}, f"not logged with logging_level {level}", is_logged=False)
+        if cause := why_not_logged(host, directory):
+            return Reached({}, cause, is_logged=False)
         lines = logged_lines(host, directory, program, milestones.values())
+        if not lines and _age(host, directory) > _KEPT:
+            return Reached({}, "its log no longer reaches back to its start", is_logged=False)
         if lines is None:
             return Reached({}, f"no {program}.INFO yet")
         return Reached(find_milestones(lines, milestones))
 
     logs = hosts.examine(read)
     return {host: Reached({}, str(log)) if isinstance(log, Unknown) else log for host, log in logs.items()}
+
+
+def not_logged(logs: Mapping[str, Reached]) -> str:
+    """Name the hosts whose logs cannot show milestones, with each cause once; an empty text if there are none."""
+    hosts: dict[str, list[str]] = {}
+    for host, log in logs.items():
+        if not log.is_logged:
+            hosts.setdefault(log.problem, []).append(host)
+    return "; ".join(f"{', '.join(names)}: {cause}" for cause, names in hosts.items())
 
 
 def milestones_table(hosts: Hosts, directory: LogDirectory, program: str, milestones: Milestones) -> Table:
@@ -198,7 +238,16 @@ def draw_milestones(logs: Mapping[str, Reached], program: str, milestones: Miles
 def logged_lines(
     host: HostFacts, directory: LogDirectory, program: str, patterns: Iterable[re.Pattern[str]]
 ) -> tuple[str, ...] | None:
-    """Return the lines of a program's current log that match a pattern; None if it has no log. Raises StepFailed."""
+    """Return the lines of a program's current log that match a pattern; None if it has no log. Raises StepFailed.
+
+    For a daemon without `log_dir`, these are among the last lines of the journal since its start.
+    """
+    if not isinstance(directory, str) and _lacks_log_dir(host, directory):
+        selection = ("-b", "-n", str(_JOURNAL_LINES), *output_of(directory.source.unit, program))
+        journal = host.need(JournalLines(selection, _JOURNAL_LINES, "short-monotonic"))
+        lines = journal.messages_since(host.need(Clock()).uptime - _age(host, directory))
+        sought = tuple(patterns)
+        return tuple(line for line in lines if any(pattern.search(line) for pattern in sought))
     expressions = tuple(as_extended(pattern.pattern) for pattern in patterns)
     log = host.value(MatchingLines(f"{_path_on(host, directory)}/{program}.{level_on(host, directory)}", expressions))
     return None if log is None else log.lines

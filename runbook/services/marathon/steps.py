@@ -124,7 +124,7 @@ def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]
     """Return the steps that make edits. The last one fails if the directory would keep Marathon from starting."""
     source, urls = flag_source(site), [edit for edit in edits if edit.name in _DIGESTS and not edit.variable]
     digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
-    files = [url_file(edit.path, edit.value or "", _DIGESTS[edit.name]) for edit in urls]
+    files = [url_file(edit.path, edit.value, _DIGESTS[edit.name]) for edit in urls if edit.value]
     return (
         *write(edits, flags, [Directory(CONF), *files, UrlVariables(DEFAULTS, (), digests)]),
         *([FlagDirectory(source, source.options)] if source.directory and flags.uses_script else []),

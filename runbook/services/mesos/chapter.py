@@ -250,7 +250,7 @@ class MesosMasters(MesosChapter):
     def _election(self) -> CheckOutcome:
         reached = logs.reached_milestones(self.members, self._logs, self.program, ELECTION)
         logged = {host: log for host, log in reached.items() if log.is_logged}
-        silent = ", ".join(host for host in reached if host not in logged)
+        silent = logs.not_logged(reached)
         named = {host: log.details.get("names the leader") for host, log in reached.items()}
         problems = []
         # In later versions of Mesos, the elected master does not name itself.
@@ -259,7 +259,7 @@ class MesosMasters(MesosChapter):
         if not silent and not any("has the registry" in log.details for log in reached.values()):
             problems.append("no log shows a master that was elected and recovered the registry")
         if silent and not problems:
-            return CheckOutcome.not_applicable(f"the logging_level of {silent} drops these lines; 2.3 asks the masters")
+            return CheckOutcome.not_applicable(f"{silent}; 2.3 asks the masters")
         leaders = dict.fromkeys(filter(None, named.values()))
         frame = logs.draw_milestones(reached, self.program, ELECTION).frame
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"

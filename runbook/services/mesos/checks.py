@@ -91,13 +91,13 @@ def catching_up(site: Site, hosts: Hosts) -> frozenset[str]:
     Such a master announces its replica at once, but does not vote. Source: `src/log/recover.cpp` of Mesos 0.28.0.
     A host whose log cannot be read is returned too. One without a log, or without such a line in it, is not: these
     lines are from the start of the master, and the log may have been replaced since. A master whose
-    `logging_level` drops them is asked instead.
+    flags keep them from that file is asked instead.
     """
     log_dir = directories(site, MASTER, "log_dir")
     members = {host.name: host for host in hosts}
 
     def is_copying(host: HostFacts) -> bool:
-        if logs.level_on(host, log_dir) != "INFO":
+        if logs.why_not_logged(host, log_dir):
             return _may_be_copying(site, members[host.name], host)
         lines = logs.logged_lines(host, log_dir, MASTER, REPLICA.values())
         return bool(lines and REPLICA["copies"].search(lines[-1]))

@@ -269,8 +269,8 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
     if unconfirmed:
         text = f"{outcome.text}; the log of {', '.join(unconfirmed)} does not confirm it"
         return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there")
-    if silent := [host for host, log in reached.items() if not log.is_logged]:
-        return replace(outcome, text=f"{outcome.text}; the logging_level of {', '.join(silent)} drops that line")
+    if silent := logs.not_logged(reached):
+        return replace(outcome, text=f"{outcome.text}; {silent}")
     return CheckOutcome(True, f"{outcome.text}, and their logs confirm it", outcome.table)
 
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -13,9 +14,10 @@ import pytest
 import yaml
 from adopted_hosts import PRELIMINARY
 from drawn_clusters import DrawnCluster
+from model_daemons import LATER, start, write_unit
 from model_host import on_models
 
-from runbook.errors import ApplyFailed, EndpointUnreachable
+from runbook.errors import ApplyFailed, EndpointUnreachable, ParameterError
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt import adoption
 from runbook.operations.adopt.discovery import Access, Discovery, members
@@ -99,3 +101,89 @@ def test_the_plan_is_empty(adopt, seed: int) -> None:
     assert adopted.differences("verify") == {}
     assert [finding for finding in adopted.findings if finding.severity is Severity.PROBLEM] == []
     assert adopted.site.without_effect() == []
+
+
+@pytest.mark.parametrize("seed", SEEDS[::4])
+def test_one_line_changes_one_thing(adopt, seed: int) -> None:
+    cluster = DrawnCluster(seed)
+    adopted = adopt(cluster)
+    slave = adopted.data.setdefault("mesos", {}).setdefault("slave", {})
+    slave.setdefault("flags", {})["recovery_timeout"] = "30mins"
+    differences = adopted.differences()
+    steps = ("file /etc/mesos-slave/recovery_timeout", "service mesos-slave")
+    assert differences.keys() == {(host, step) for host in cluster.hosts for step in steps}
+    assert set(re.findall(r"--\w+", "".join(differences.values()))) == {"--recovery_timeout"}
+
+
+RESOURCES = "/etc/mesos-slave/resources"
+RESERVED = "cpus(*):2;cpus(storage):1"
+WRAPPER = "ExecStart=/usr/bin/mesos-init-wrapper slave"
+
+
+@pytest.fixture
+def cluster() -> DrawnCluster:
+    """One whose node1 has reservations in a private file, and a unit of its own."""
+    cluster = DrawnCluster(2)
+    node = cluster.hosts["node1"].write(RESOURCES, f"{RESERVED}\n", mode=0o600)
+    start(write_unit(node, "mesos-slave", WRAPPER), "mesos-slave")
+    return cluster
+
+
+def test_a_later_edit_is_drift_and_returns_to_what_was_found(adopt, cluster: DrawnCluster) -> None:
+    adopted = adopt(cluster)
+    assert adopted.data["as_found"]["mesos_slave.resources"]["node1"] == RESERVED
+    node = cluster.hosts["node1"].write(RESOURCES, "cpus:8\n", mode=0o644)
+    start(write_unit(node, "mesos-slave", WRAPPER, "Nice=5"), "mesos-slave")
+    drift = adopted.differences("verify")
+    assert f"-cpus:8\n+{RESERVED}\n-mode: 644\n+mode: 600\n" in drift["node1", f"file {RESOURCES}"]
+    assert drift["node1", "unit of mesos-slave"].startswith("kept: edited since it was found")
+
+
+def test_a_newer_file_is_accepted_once(adopt, cluster: DrawnCluster) -> None:
+    files = cluster.hosts["node1"].files
+    files[RESOURCES] = replace(files[RESOURCES], modified=LATER)
+    adopted = adopt(cluster)
+    assert f"time of {RESOURCES}" in [finding.evidence for finding in adopted.findings]
+    assert adopted.differences() == {}
+    files[RESOURCES] = replace(files[RESOURCES], modified=LATER + 1)
+    assert adopted.differences().keys() == {("node1", "service mesos-slave")}
+
+
+def test_a_further_flag_that_waits_is_reported_and_restarts_nothing(adopt, cluster: DrawnCluster) -> None:
+    cluster.hosts["node1"].write("/etc/mesos-slave/recovery_timeout", "1secs\n", modified=LATER)
+    adopted = adopt(cluster)
+    assert "a setting is not in force" in [finding.cause for finding in adopted.findings]
+    assert "recovery_timeout" not in str(adopted.data)
+    assert adopted.differences().keys() == {("node1", "foreign flags of mesos-slave")}
+
+
+def test_the_running_value_is_kept_and_not_one_that_waits(adopt, cluster: DrawnCluster) -> None:
+    cluster.hosts["node1"].write(RESOURCES, "cpus:8\n", modified=LATER)
+    adopted = adopt(cluster)
+    assert "mesos_slave: the next start changes resources" in [finding.evidence for finding in adopted.findings]
+    assert f"-cpus:8\n+{RESERVED}\n" in adopted.differences()["node1", f"file {RESOURCES}"]
+
+
+def test_a_parameter_that_an_entry_displaces_is_named(adopt, cluster: DrawnCluster) -> None:
+    adopted = adopt(cluster)
+    next(host for host in adopted.data["hosts"] if host["name"] == "node1").setdefault("slave", {})["cpus"] = 4
+    (warning,) = adopted.site.without_effect()
+    assert warning.message == "no effect, because as_found has mesos_slave.resources"
+
+
+@pytest.mark.parametrize(
+    ("entry", "message"),
+    [
+        ("mesos_slave.resourses: {a: x}", "no step has a value of this name"),
+        ("mode of /etc: {b: '755'}", "no host is called b"),
+        ("mode of /etc: {a: u+x}", "not a value for mode of /etc"),
+        ("owner of /etc: {a: null}", "not a value for owner of /etc"),
+        ("marathon.hostname: {a: x}", "no effect, because a does not have the role marathon"),
+        ("mesos_master.zk: {a: 'zk://user:violet-crane@a:2181/mesos'}", "the value has a secret"),
+    ],
+)
+def test_a_wrong_entry_is_refused(entry: str, message: str) -> None:
+    host = "{name: a, address: 198.51.100.11, roles: [zookeeper, mesos_master]}"
+    with pytest.raises(ParameterError) as error:
+        Site.parse(f"name: test\nhosts: [{host}]\nas_found:\n  {entry}\n", PATH)
+    assert (4, message) in [(problem.line, problem.message) for problem in error.value.problems]
