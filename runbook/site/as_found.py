@@ -42,7 +42,7 @@ _ANY = r"[^\n]+"
 _VALUES = {
     "mode of /.*": "[0-7]{1,4}",
     "(owner|group) of /.*": r"[^-\s]\S*",
-    f"(time of|link|file) /.*|enablement of .+|(unit of|container) .+: .+|zoo.cfg: .+|{TRUST}": _ANY,
+    f"(time of|SELinux label of|link|file) /.*|enablement of .+|(unit of|container) .+: .+|zoo.cfg: .+|{TRUST}": _ANY,
 }
 """The names of the other entries, and the form of their values, as regular expressions."""
 

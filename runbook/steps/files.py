@@ -156,7 +156,8 @@ class _FileStep(Step):
         `attributes` holds the differences in mode, owner and group.
         """
         differences = dict(attributes)
-        if labels := host.value(WrongLabel(self.path)):
+        labels = host.value(WrongLabel(self.path))
+        if labels and not host.as_found.accepts(f"SELinux label of {self.path}", labels[0]):
             differences["SELinux label"] = labels
         if not differences:
             return None

@@ -98,10 +98,11 @@ def _calls(
 
     def trusted(host: HostParameters) -> Sequence[Step]:
         current = trusts()[host.name]
-        is_missing = current.pid is not None and not current.problem and not trust.judge(site, current)[0]
+        is_set_up = trust.judge(site, current)[0] if is_insecure else bool(current.ca)
+        is_missing = current.pid is not None and not current.problem and not is_set_up
         if is_missing and hosts.reading(host.name).as_found.accepts(TRUST, trust.absence(site)):
             return ()
-        return registry.trust_steps(site, current, Mode.VERIFY)
+        return registry.trust_steps(site, current, Mode.VERIFY) if is_insecure else ()  # TLS needs the CA's file
 
     def log_files() -> ApplyResult:
         logging = hosts.only(*compared(*syslog.ROLES))
@@ -110,6 +111,7 @@ def _calls(
         # Only for `as_found`: the directory keeps its mode and owner when the rotation is switched on.
         return replace(logging.apply([Directory(site.syslog.log_dir)]), results=())
 
+    is_insecure = site.registry.security == "insecure"
     trusts = cache(lambda: trust.of(having("docker"), site.registry_address or ""))
     yield "1.1", lambda: hosts.only(*compared(*CONNECTION_ROLES)).apply(connection_file(site))
     yield "2.2.1", on("zookeeper", lambda host: zookeeper.identity(site, host))
@@ -132,10 +134,8 @@ def _calls(
         yield "6.1", lambda: having("mesos_slave").only(mysql.data_host(site).name).apply(mysql.data_steps(site))
     if not site.registry_address:
         return
-    is_insecure = site.registry.security == "insecure"
-    if is_insecure:
-        yield "7.2", on("docker", trusted)
+    yield "7.2", on("docker", trusted)
     if site.registry.image in site.images:
         yield "7.3", on("registry", registry.container_steps(site, None))
-    if is_insecure and site.registry_web.image in site.images:
+    if site.registry.user is None and site.registry_web.image in site.images:
         yield "8.2", on("registry_web", [registry_web.container(site)])

@@ -173,7 +173,7 @@ Milestones = Mapping[str, re.Pattern[str]]
 class Reached:
     """The milestones in one log, each with its detail; or the `problem` that kept the log from being read.
 
-    `is_logged`: False if the daemon's flags drop milestones, or its log has lost them, so that their absence shows nothing.
+    `is_logged`: False if the daemon's flags drop milestones, or its log has lost them: their absence shows nothing.
     """
 
     details: Mapping[str, str]

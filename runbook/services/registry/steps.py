@@ -115,7 +115,8 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
 
 def container_steps(site: Site, certificate: Certificate | None) -> tuple[Step, ...]:
     """Return the steps that run the registry: its files (for TLS), its container, and a restart if files changed."""
-    files = _files(site, certificate) if certificate else ()
+    keeps_its_own = f"container {site.registry.container}: volume {FILES}" in site.as_found
+    files = _files(site, certificate) if certificate and not keeps_its_own else ()
     paths = tuple(step.path for step in files if isinstance(step, File | Htpasswd))
     restart = (RestartIfFilesNewer(site.registry.container, paths, site.registry.data_dir),) if paths else ()
     # SELinux labels, set after the files, because a new file gets the default label of its directory

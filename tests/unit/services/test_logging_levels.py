@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -10,7 +11,7 @@ from mesos_site import site
 from model_daemons import PIDS, install_marathon, install_mesos, start
 from model_host import ModelHost, on_models
 
-from runbook.facts.logs import JournalMatches, LogLines, MatchingLines
+from runbook.facts.logs import JournalLines, JournalMatches, LogLines, MatchingLines
 from runbook.facts.processes import Process
 from runbook.facts.system import Clock
 from runbook.remote.checks import CheckOutcome
@@ -40,7 +41,7 @@ def test_the_leader_alone_confirms_a_registration(monkeypatch: pytest.MonkeyPatc
     leader = Mock(**{"registered.return_value": CheckOutcome(True, "registered")})
     monkeypatch.setattr(Registrations, "ask", lambda _: leader)
     outcome = registration(Hosts.of(SITE, mode=Mode.VERIFY))
-    assert (outcome.holds, outcome.text) == (True, "registered; the logging_level of node1 drops that line")
+    assert (outcome.holds, outcome.text) == (True, "registered; node1: not logged with logging_level WARNING")
 
 
 def test_errors_are_read_from_the_file_of_the_level(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -48,6 +49,24 @@ def test_errors_are_read_from_the_file_of_the_level(monkeypatch: pytest.MonkeyPa
     search = MatchingLines("/var/log/mesos/mesos-slave.WARNING", (logs.as_extended(DESTROYED.pattern),))
     host.given[search] = LogLines(("destroyed",))
     assert logs.logged_lines(host.facts(), directories(SITE, SLAVE, "log_dir"), SLAVE, [DESTROYED]) == ("destroyed",)
+
+
+def test_without_log_dir_the_journal_is_read_from_the_start_on() -> None:
+    host = start(install_mesos(ModelHost(), SLAVE, {"port": "5051"}, common={}), SLAVE)
+    lines = (f"[{second:12.6f}] node1 mesos-slave[1]: ended at {second}" for second in (400, 600))
+    host.given[JournalLines] = LogLines(tuple(lines))
+    log_dir = directories(SITE, SLAVE, "log_dir")
+    assert logs.why_not_logged(host.facts(), log_dir) == "not logged to a file without log_dir"
+    assert logs.logged_lines(host.facts(), log_dir, SLAVE, [re.compile("ended")]) == ("ended at 600",)
+
+
+@pytest.mark.parametrize(("days", "verdict"), [(0, "does not hold"), (400, "does not apply")])
+def test_only_a_recent_start_must_be_in_the_log(monkeypatch: pytest.MonkeyPatch, days: int, verdict: str) -> None:
+    host = start(install_mesos(ModelHost(given={MatchingLines: None}), MASTER), MASTER)
+    host.clock = replace(host.clock, now=host.clock.now + days * 86400, uptime=host.clock.uptime + days * 86400)
+    on_models(monkeypatch, lambda _: host)
+    chapter = MesosMasters(SITE, Mode.PLAN)
+    assert chapter.election_lines.__wrapped__(chapter).verdict_text == verdict
 
 
 def test_the_lines_of_the_election_are_not_required(monkeypatch: pytest.MonkeyPatch) -> None:
