@@ -353,7 +353,7 @@ class Chapter(metaclass=OpensParameterFile):
             hosts = Hosts.of(self._reachable, mode=self.mode, yes=self.yes)
             terminal = self._supervisor.ask if self._supervisor and self._terms.terminal else None
             approval = replace(hosts.approval, consent=self._terms.consent, terminal=terminal)
-            targets = self._scope.targets
+            targets = replace(self._scope.targets, read_only=hosts.targets.read_only)
             if self.site.allowed_signers is not None:
                 from runbook.records.approvals import SecondApproval
 
@@ -363,6 +363,7 @@ class Chapter(metaclass=OpensParameterFile):
                 record=self.directory.name,
                 approval=approval,
                 targets=targets,
+                refuses_read_only=not self.number.isdecimal(),  # an operation must not do a part of its work
                 choices=self.choices,
                 rolls_back=self._terms.rolls_back,
                 undo=UndoLog(lambda: record.history_of(self.directory).undo_log),
@@ -451,6 +452,8 @@ class Chapter(metaclass=OpensParameterFile):
         not_run = self._not_run()
         history = ChapterHistory(self.number, self.title, self.mode, outcome, sections=sections, not_run=not_run)
         summary = Summary(history, self.directory, self._scope.selection())
+        if self._scope.span is None and self.number.isdecimal():  # a rollout names these hosts once, at its end
+            summary = replace(summary, read_only=[host.name for host in self.site.hosts if host.read_only])
         more = {"not_run": not_run, "remarks": summary.limits() or None}
         self._record_end(outcome, **{name: value for name, value in more.items() if value is not None})
         self.close()

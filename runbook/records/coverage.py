@@ -30,6 +30,7 @@ class Coverage:
     not_run: the sections of the chapters that are outside the range, or whose cells were not run.
     omitted: the sections that left out steps or checks, under `skipped`, `not evaluated` or `partial`.
     explanations: the same sections with their reasons, as lines for people. They are not stored.
+    read_only: the hosts that the chapters left out because of that parameter.
     """
 
     chapters: Sequence[str] = ()
@@ -43,12 +44,16 @@ class Coverage:
     not_run: Sequence[str] = ()
     omitted: Mapping[str, Sequence[str]] = field(default_factory=dict)
     explanations: Sequence[str] = field(default=(), compare=False)
+    read_only: Sequence[str] = ()
 
     @classmethod
     def of(cls, history: History) -> Coverage:
         """Return what a record covers."""
         options, selection = history.inputs.get("options") or {}, history.inputs.get("selection")
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
+        if any(number.isdecimal() for number in coverage.chapters):
+            hosts = history.opened["parameters"].get("hosts", ())
+            coverage = replace(coverage, read_only=[host["name"] for host in hosts if host.get("read_only")])
         if selection is None:  # before format 4, a record names only the chapters that ran
             return replace(coverage, unselected=["others"] if options.get("chapters") else [])
         selected = selection["chapters"]
@@ -80,7 +85,7 @@ class Coverage:
     @property
     def is_whole(self) -> bool:
         """Whether a rollout selected all chapters, sections and hosts."""
-        return self.rollout and not (self.operation or self.unselected or self.hosts or self.not_run)
+        return self.rollout and not (self.operation or self.unselected or self.hosts or self.not_run or self.read_only)
 
     def __str__(self) -> str:
         return "all chapters, all hosts" if self.is_whole else self.selection
@@ -91,6 +96,8 @@ class Coverage:
         what = f"operation {self.operation}" if self.operation else _named("chapter", self.chapters)
         bounds = [f"{word} {bound}" for word, bound in (("from", self.first), ("to", self.last)) if bound]
         hosts = f"only {_named('host', self.hosts)}" if self.hosts else "all hosts"
+        if self.read_only and not self.hosts:
+            return f"{' '.join([what, *bounds])}, without the read-only {_named('host', self.read_only)}"
         return ", ".join([" ".join([what, *bounds]), *([hosts] if self.rollout and not self.operation else [])])
 
     def left_out(self) -> list[str]:
@@ -109,6 +116,8 @@ class Coverage:
         """Return the coverage as `record.json` and the statements contain it."""
         row = {"whole": self.is_whole, **asdict(self)}
         del row["explanations"]
+        if not self.read_only:  # as in the records of earlier releases
+            del row["read_only"]
         return row
 
 

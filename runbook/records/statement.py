@@ -141,7 +141,7 @@ def _properties(content: Content) -> list[str]:
         holds = chapter["outcome"] == Outcome.OK and (not scope or _is_whole(chapter, scope))
         examine(f"{_PREFIX}_CHAPTER_{chapter['number']}", holds)
     for section in filter(lambda section: section["number"], _sections(content)):
-        holds = section["outcome"] == Outcome.OK and (not scope or (_examines(section) and not scope["hosts"]))
+        holds = section["outcome"] == Outcome.OK and (not scope or (_examines(section) and _has_all_hosts(scope)))
         examine(f"{_PREFIX}_SECTION_{section['number']}", holds)
         for check in section["checks"]:
             examine(f"{_PREFIX}_CHECK_{section['number']}: {check['name']}", check["holds"])
@@ -167,7 +167,11 @@ def _is_whole(chapter: Content, scope: Content) -> bool:
     all_ran = not chapter["not_run"] if "not_run" in chapter else scope["rollout"]
     sections = chapter["sections"]
     is_omission = any(Outcome(section["outcome"]).is_omission for section in sections)
-    return all_ran and not scope["hosts"] and not is_omission and any(map(_examines, sections))
+    return all_ran and _has_all_hosts(scope) and not is_omission and any(map(_examines, sections))
+
+
+def _has_all_hosts(scope: Content) -> bool:
+    return not (scope["hosts"] or scope.get("read_only"))
 
 
 def _examines(section: Content) -> bool:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import html
 from collections import Counter
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import ClassVar
 
@@ -28,6 +28,7 @@ class Summary:
     chapter: ChapterHistory
     directory: Path
     options: Mapping[str, str] = field(default_factory=dict)
+    read_only: Sequence[str] = ()
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
 
@@ -49,8 +50,8 @@ class Summary:
 
     def limits(self) -> list[str]:
         """Return what qualifies the outcome: the sections that were left out, and a limited scope."""
-        coverage = Coverage.of_chapters([self.chapter], self.options)
-        return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options else [])]
+        coverage = replace(Coverage.of_chapters([self.chapter], self.options), read_only=self.read_only)
+        return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options or self.read_only else [])]
 
     def remarks(self) -> list[str]:
         """Return the lines below the table: the `limits`, and the gates that a plan foresees."""

@@ -29,7 +29,7 @@ from runbook.remote.engine.restarts import CallRestarts
 from runbook.remote.engine.rollback import RollbackReport
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE, ProbedState, Step
-from runbook.remote.engine.targets import NOT_SELECTED, Targets
+from runbook.remote.engine.targets import NOT_SELECTED, READ_ONLY_HINT, Targets
 from runbook.remote.engine.turns import Turns
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.engine.waves import Waves, foresee
@@ -112,6 +112,7 @@ class Hosts:
     """Some or all hosts of a site, in one mode. Connections are opened on first use, and kept.
 
     `targets` limits the hosts that may be changed; the steps of the others are skipped, and `run` still reads them.
+    A host with `read_only` gets no steps and no results; with `refuses_read_only`, a call that includes it fails.
     With `rolls_back=False`, a host whose restart fails stays as it is, for inspection.
     `as_found` takes the place of the parameter of that name, by host: `adopt` collects the entries with it.
     At the end of a `with` block, the connections of the whole site are closed.
@@ -126,6 +127,7 @@ class Hosts:
     _fleet: _Fleet = field(repr=False, default_factory=lambda: _Fleet({}, ()))
     choices: Choices = field(default_factory=Choices, kw_only=True)
     concerns_daemons: bool = field(default=False, kw_only=True, repr=False)
+    refuses_read_only: bool = field(default=False, kw_only=True, repr=False)
     rolls_back: bool = field(default=True, kw_only=True, repr=False)
     undo: UndoLog = field(default_factory=UndoLog, kw_only=True, repr=False, compare=False)
     as_found: Mapping[str, AsFound] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
@@ -137,7 +139,10 @@ class Hosts:
         No connection is opened yet. From now on the services of these hosts are reached as `ssh.tunnel` describes.
         """
         routes.use(site)
-        hosts = cls(site, tuple(site.hosts), Mode(mode), Approval.of(site, yes), _fleet=_Fleet.of(site))
+        targets = Targets(read_only=frozenset(host.name for host in site.hosts if host.read_only))
+        hosts = cls(
+            site, tuple(site.hosts), Mode(mode), Approval.of(site, yes), targets=targets, _fleet=_Fleet.of(site)
+        )
         return hosts.having(role) if role else hosts
 
     def having(self, role: str) -> Hosts:
@@ -163,6 +168,29 @@ class Hosts:
     def selected(self) -> Hosts:
         """Return the hosts of this selection that may be changed."""
         return self.only(*(host.name for host in self.members if self.targets.include(host.name)))
+
+    def managed(self) -> Hosts:
+        """Return the hosts of this selection that are not `read_only`."""
+        return self.only(*(host.name for host in self.members if host.name not in self.targets.read_only))
+
+    def require_managed(self, action: str) -> None:
+        """Raise StepFailed if one of these hosts is `read_only`. `action`: such as `drain`."""
+        if names := self._read_only:
+            raise StepFailed(f"cannot {action} {names}: `read_only` is set in the parameters", READ_ONLY_HINT)
+
+    def despite_read_only(self) -> Hosts:
+        """Return these hosts for steps that protect a restore of data, which a `read_only` host needs too."""
+        return replace(self, targets=replace(self.targets, read_only=frozenset()))
+
+    @property
+    def _read_only(self) -> str:
+        return first([host.name for host in self.members if host.name in self.targets.read_only], 20)
+
+    def _for_steps(self) -> Hosts:
+        """Return the hosts that get the steps of a call. Raises StepFailed."""
+        if self.refuses_read_only:
+            self.require_managed("change")
+        return self.managed()
 
     def __iter__(self) -> Iterator[HostParameters]:
         return iter(self.members)
@@ -291,6 +319,8 @@ class Hosts:
         precondition of a step does not hold; no further change is started then. These errors carry the results of all
         hosts. Raises ValueError if two steps of a host have the same label.
         """
+        if self._read_only:
+            return self._for_steps().apply(steps, name, deadline, confirms=confirms)
         runs, guards = self._probed(steps, name, deadline)
         if guards.rules and self.mode is Mode.APPLY:
             return self._roll(steps, runs, Turns(self.members).within(guards, runs), name, deadline)
@@ -345,9 +375,11 @@ class Hosts:
         hosts = order(self.members)
         if sorted(host.name for host in hosts) != sorted(host.name for host in self.members):
             raise ValueError(f"`order` must return each of {', '.join(host.name for host in self.members)} once")
-        runs, guards = self._probed(steps, name, deadline)
+        managed = self._for_steps()
+        hosts = [host for host in hosts if host.name not in self.targets.read_only]
+        runs, guards = managed._probed(steps, name, deadline)
         turns = Turns(hosts, (until,), before, all_well, patience, (works or until,), rollback_after)
-        return self._roll(steps, runs, turns.within(guards, runs), name, deadline)
+        return managed._roll(steps, runs, turns.within(guards, runs), name, deadline)
 
     def _probed(self, steps: Steps, name: str, deadline: float) -> tuple[list[HostRun], CallGuards]:
         """Begin a call: probe and plan on all hosts. Verify changes nothing and shows no gate, so it adds no guards."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from functools import cache
 from typing import Any, TypeVar
@@ -86,6 +87,12 @@ def with_value(section: Model, name: str, value: Any) -> Model:
     if rest:
         value = with_value(getattr(section, first), rest, value)
     return section.model_copy(update={first: value})
+
+
+def marathon_packaging(version: str) -> int:
+    """Return a number that is equal for versions of Marathon whose packages take their flags in the same way."""
+    numbers = tuple(map(int, re.findall(r"\d+", version)[:3]))
+    return sum(numbers >= first for first in ((1, 3, 7), (1, 5)))  # as in `marathon.steps.flag_source`
 
 
 def _hint(name: str) -> str:

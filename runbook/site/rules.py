@@ -20,6 +20,7 @@ from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
 from runbook.site.files import UNKNOWN_SHA256, UPLOADS, undeclared
+from runbook.site.overrides import marathon_packaging
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
@@ -151,6 +152,21 @@ def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> 
             if (*location, field) in file.lines and role not in host.roles:
                 message = f"no effect, because {host.name} does not have the role {role}"
                 yield (*location, field), message, f"add the role {role}, or remove `{field}`"
+
+
+@rule("mesos.version", "mesos.packaging", "marathon.version")
+def hosts_share_their_packaging(site: Site, file: ParameterFile) -> Iterator[Violation]:
+    """The flags of a daemon are written to the same files on all hosts."""
+    message = "this package takes its flags from other places than the site's version"
+    hint = "give the host `read_only: true` until both are of one kind"
+    for location, host in located_hosts(site, file):
+        if host.read_only or not host.overrides:
+            continue
+        own = site.on(host)
+        if own.mesos.slave_program != site.mesos.slave_program:
+            yield (*location, "overrides", "mesos.version"), message, f"set mesos.packaging, or {hint}"
+        if marathon_packaging(own.marathon.version) != marathon_packaging(site.marathon.version):
+            yield (*location, "overrides", "marathon.version"), message, hint
 
 
 @rule()

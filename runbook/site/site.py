@@ -196,6 +196,11 @@ class Site(SiteParameters):
             self._views[name] = self._view(name)
         return self._views[name]
 
+    def values_in_use(self, name: str) -> list[Any]:
+        """Return the distinct values of an overridable parameter on the hosts that use it, or else that of the site."""
+        values = (self.on(host).value(name) for host in self.hosts if overrides.uses(host, name))
+        return list(dict.fromkeys(values)) or [self.value(name)]
+
     def _view(self, host: str) -> Site:
         own = overrides.values_of(self._overriding[host]) if host in self._overriding else {}
         view = self

@@ -96,7 +96,7 @@ def roles_of_package(site: Site, spec: str) -> tuple[Role, ...]:
         "mesos_master": mesos,
         "mesos_slave": mesos,
         "marathon": ("marathon", site.marathon.package),
-        "docker": (*DOCKER_PACKAGES, site.docker.package),
+        "docker": (*DOCKER_PACKAGES, *site.values_in_use("docker.package")),
     }
     bare = package_name(spec)
     return tuple(

@@ -261,6 +261,8 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
             for step in (steps(host) if callable(steps) else steps)
         ]
 
+    if hosts and not hosts.managed():  # no archive is needed
+        return hosts.apply(steps, name=name)
     if hosts.mode is not Mode.VERIFY:
         inherited = _are_inherited(hosts.selected(), of_host)
         hosts.site.check_files(roles, skip_unknown=inherited)

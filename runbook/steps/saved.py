@@ -47,6 +47,7 @@ def missing_on(
     site: Site, host: HostParameters, software: Software, facts: HostFacts, has_java: bool
 ) -> list[SavedPackage]:
     """Return the packages that a rollout would install on a host. Raises FactUnknown."""
+    site = site.on(host)
     facts.load(InstalledPackage(package.name) for package in software.contents.packages)
     missing = []
     if not has_java and any("java" in ROLES[role].tools for role in host.roles):

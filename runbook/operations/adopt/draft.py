@@ -18,7 +18,7 @@ from runbook.operations.adopt.survey import UNITS, DaemonSurvey, HostSurvey
 from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.versions import version_numbers
 from runbook.site import ROLES, Role
-from runbook.site.overrides import OVERRIDABLE
+from runbook.site.overrides import OVERRIDABLE, marathon_packaging
 from runbook.site.schema import SiteParameters
 
 Value = TypeVar("Value")
@@ -97,6 +97,19 @@ class ClusterHost:
             return replace(support_for(platform, has_unit=False), cause=obstacle)
         return support
 
+    @property
+    def obstacle(self) -> str:
+        """Why the runbook cannot change the daemons of this host; empty if it can."""
+        if self.survey is None:
+            return "SSH did not reach it"
+        for role in self.roles:
+            support = self.support(role)
+            if support is None:
+                return f"{ROLES[role].title}: could not determine how it runs"
+            if support.level < SupportLevel.CHANGE:
+                return f"{ROLES[role].title}: {support.cause}"
+        return ""
+
     def allows(self, role: Role, level: SupportLevel) -> bool:
         """Return whether the runbook is known to have this level of support for a role here."""
         support = self.support(role)
@@ -142,6 +155,8 @@ class Draft:
         for host, own in versions.items():
             if host not in installable and version_numbers(own) != version_numbers(version or ""):
                 self.override(host, name, own)
+            if "marathon" in roles and marathon_packaging(own) != marathon_packaging(version or ""):
+                self.mark_read_only(host, f"Marathon {own} takes its flags from other places than {version}")
             if version_numbers(own) != version_numbers(version or ""):
                 evidence, hint = f"{name} is {version}, and this host has {own}", "it keeps that by its `overrides`"
                 self.findings.append(

@@ -38,8 +38,10 @@ def zookeeper(draft: Draft) -> Section:
     paths = {host: _paths(member) for host, member in members.items()}
     on_host = [host for host in asked if not ((process := members[host].process) and process.container)]
     if homeless := [host for host in on_host if not (paths[host]["home"] or members[host].problem)]:
-        evidence, hint = "bin/zkServer.sh was not found", "set zookeeper.home before a rollout"
+        evidence, hint = "bin/zkServer.sh was not found", "set zookeeper.home, then remove `read_only` of the host"
         draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
+    for host in homeless:
+        draft.mark_read_only(host, "ZooKeeper: bin/zkServer.sh was not found")
     directories = {}
     for name in ("home", "conf_dir", "data_dir", "log_dir", "pid_dir"):
         places = {host: (own[name], members[host].process) for host, own in paths.items() if own[name]}

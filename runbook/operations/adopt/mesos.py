@@ -35,12 +35,12 @@ def mesos(draft: Draft) -> Section:
     version = draft.version("mesos.version", "mesos_master", "mesos_slave")
     surveys = draft.having("mesos_master") | draft.having("mesos_slave")
     packaging = draft.common("mesos.packaging", {host: survey.packaging for host, survey in surveys.items()})
-    implied = (
-        "mesosphere" if MesosParameters.model_construct(version=version or "").slave_program == SLAVE else "apache"
-    )
+    versions = {entry.get("overrides", {}).get("mesos.version", version) for entry in draft.data["hosts"]}
+    programs = {MesosParameters.model_construct(version=own or "").slave_program for own in versions}
+    implied = {"mesosphere" if program == SLAVE else "apache" for program in programs}
     return {
         "version": version,
-        "packaging": None if packaging == implied else packaging,
+        "packaging": None if implied == {packaging} else packaging,
         "zk_path": draft.common("mesos.zk_path", paths),
         "cluster": draft.common("mesos.cluster", _flags(masters, "cluster", None)),
         "master": _master(draft, masters),

@@ -47,6 +47,9 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
         hosts = [{"name": found[0].name, "address": found[0].address, "roles": ["docker"]}]
         draft.notes["hosts", 0, "roles"] = "only a placeholder: each host needs a role, and the table has the real ones"
     draft.data = {"name": name, "ssh": access.parameters, "hosts": hosts}
+    for host in draft.hosts:
+        if host.obstacle:
+            draft.mark_read_only(host.name, host.obstacle)
     draft.data["zookeeper"] = zookeeper(draft)
     draft.data["mesos"] = mesos(draft)
     draft.data["syslog"] = _syslog(draft)
@@ -158,8 +161,12 @@ def _docker(draft: Draft) -> Section:
     packages = {host.name: host.survey.docker[0] for host in hosts if host.survey and host.survey.docker}
     installable = [host.name for host in hosts if host.name in packages and host.allows("docker", SupportLevel.INSTALL)]
     package = draft.common("docker.package", {host: packages[host] for host in installable})
+    package = package or most_common(list(packages.values()))
+    for name, own in packages.items():
+        if own != package:
+            draft.override(name, "docker.package", own)
     return {
-        "package": package or most_common(list(packages.values())),
+        "package": package,
         "version": draft.version("docker.version", "docker"),
         "allowed_drop_ins": draft.drop_ins("docker"),
     }

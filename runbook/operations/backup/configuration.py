@@ -161,7 +161,7 @@ class ConfigurationPart(RestorablePart):
     def restore(self, backup: Backup, plan: RestorePlan) -> Mapping[str, str]:
         assert isinstance(plan, ConfigurationPlan)
         try:
-            self.hosts.only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
+            self.hosts.managed().only(*plan.steps).apply(lambda host: plan.steps[host.name], name="configuration")
         except ApplyFailed as error:
             if not isinstance(error.result, ApplyResult):
                 raise
@@ -178,9 +178,9 @@ class ConfigurationPart(RestorablePart):
             action = "bring the host back or replace it" if is_dead else "repair that, or move the file away"
             reason = f"{error.message}; {action}, then restore with --hosts {host.name}"
             return ConfigurationPlan((Difference(host.name, _item(host.name), "cannot be read", obstacle=reason),))
-        myid = saved.get(PurePosixPath(_myid(self.site)))
+        myid = saved.get(PurePosixPath(_myid(self.site.on(host))))
         identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
-        known = known_paths(self.site)
+        known = known_paths(self.site.on(host))
         differences, steps, notes = [], [], []
         for path, wanted in sorted(saved.items()):
             present = current.get(path)
@@ -198,6 +198,10 @@ class ConfigurationPart(RestorablePart):
                 notes.append(f"{path} is left alone: {objection}")
             elif obstacle := _obstacle(path, wanted, current):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
+            elif wanted != present and host.read_only:
+                notes.append(
+                    f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
+                )
             elif wanted != present:
                 steps.append(_step(path, wanted, present))
                 differences.append(_difference(host, path, wanted, present))
@@ -221,7 +225,9 @@ class ConfigurationPart(RestorablePart):
         return [host for host in self._selected() if host not in lacking]
 
     def _archive(self, host: HostParameters, more: Iterable[str]) -> Iterator[bytes]:
-        return read_stream(self.hosts.session(host.name), archive_script(self.site, more), "read the configuration")
+        return read_stream(
+            self.hosts.session(host.name), archive_script(self.site.on(host), more), "read the configuration"
+        )
 
     def _current(self, host: HostParameters) -> Files:
         return _files(self._archive(host, start_files(self.hosts, host).paths), f"the configuration of {host.name}")

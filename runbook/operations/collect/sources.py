@@ -35,6 +35,7 @@ class HostSource:
 
 def variables(site: Site, host: HostParameters, since: int, until: int) -> Mapping[str, object]:
     """Return the variables of the sources on a host. `since` and `until` are in seconds since 1970."""
+    site = site.on(host)
     return {
         "since": since,
         "until": until,
@@ -62,7 +63,7 @@ def log_directories(hosts: Hosts, host: HostParameters) -> dict[str, str]:
             (path,) = directories(hosts.site, program, "log_dir").on(facts)
         except RunbookError:
             break
-        if path not in (hosts.site.mesos.master.log_dir, *paths.values()):
+        if path not in (hosts.site.on(host).mesos.master.log_dir, *paths.values()):
             paths[f"{ROLES[program]}_logs"] = path
     return paths
 

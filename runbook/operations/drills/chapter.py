@@ -172,7 +172,7 @@ class FailoverDrill(Operation):
     def _fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
         if scenario.drill == "partition":
             return faults.cut_off(self.site, _host(self.site, name))
-        return faults.frozen(self.site, scenario.victims[name])
+        return faults.frozen(self.site.on(name), scenario.victims[name])
 
     def _cause(self, scenario: Scenario, observer: Observer) -> tuple[float, float]:
         """Cause the fault until the cluster has reacted. Return its start and end times on the observer's clock."""

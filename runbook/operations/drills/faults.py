@@ -101,6 +101,7 @@ def _token(record: str) -> str:
 
 def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
     """Raise StepFailed unless `frozen` finds the daemons of these roles: by their units, and ZooKeeper by its files."""
+    hosts.require_managed("cause a fault on")
     hint = "cause the fault by hand, for instance with `docker pause` or `kill -STOP`, and watch `runbook status`"
     refuse_containers(hosts, *roles, action="freeze", hint=hint)
 

@@ -78,7 +78,7 @@ class ClusterSnapshot:
     @classmethod
     def ask(cls, site: Site) -> ClusterSnapshot:
         """Ask the running daemons, because their time-outs are not in the parameters. Raises ServiceError."""
-        registrations, tick = Registrations.ask(site), site.zookeeper.tick_time / 1000
+        registrations, tick = Registrations.ask(site), max(site.values_in_use("zookeeper.tick_time")) / 1000
         zookeeper = next((member.host for member in Ensemble.ask(site).leaders), None)
         master, marathon = MasterEnsemble.ask(site).leader, Instances.ask(site).leader
         if not (zookeeper and master and marathon and registrations.cluster):
@@ -93,7 +93,7 @@ class ClusterSnapshot:
 
         ping = duration(flag_value(flags, "slave_ping_timeout")).total_seconds()
         detection: dict[Role, float] = {
-            "zookeeper": site.zookeeper.sync_limit * tick,
+            "zookeeper": max(site.values_in_use("zookeeper.sync_limit")) * tick,
             "mesos_master": expiry(duration(flags["zk_session_timeout"]).total_seconds()),
             "marathon": expiry(session),
             "mesos_slave": ping * (int(flag_value(flags, "max_slave_ping_timeouts")) + 1),

@@ -107,9 +107,10 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if joining:
             announced = MasterEnsemble.ask(self.site).answering
             unstarted = self.on(host for host in joining if host.name not in announced)
-            steps.require_empty(unstarted, replicated_log(self.site.mesos.master.work_dir))
+            for host in unstarted:
+                steps.require_empty(self.on([host]), replicated_log(self.site.on(host).mesos.master.work_dir))
             for name, work_dir in steps.master_work_dirs(unstarted).items():
-                if work_dir != self.site.mesos.master.work_dir:
+                if work_dir != self.site.on(name).mesos.master.work_dir:
                     steps.require_empty(unstarted.only(name), replicated_log(work_dir))
             self.include(MesosMasters, self.site, joining).install()  # before any old master is stopped
         if joining and not leaving:
@@ -201,8 +202,12 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             return
         change = self._transition
         hosts = self.hosts().only(*({host for host, _, _ in change.actions()} - change.lost))
+        hosts.require_managed("change the daemons of")
+        if change.changes("mesos_master"):
+            self.on(self.site.having("mesos_master")).require_managed("change the masters without")
         for role in PROGRAMS:
             concerned = {host.name: host for host in (*change.alive(change.leaving(role)), *change.affected(role))}
+            self.on(concerned.values()).require_managed("change the daemons of")
             refuse_containers(self.on(concerned.values()), role, action="change", hint=BY_HAND)
 
         def plan() -> list[GateRequest]:  # again after the answers: a lost host may have come back meanwhile
@@ -258,7 +263,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
 
     def _fence(self, host: HostParameters, later: Members) -> None:
         """Stop a master for good, provided that the site's masters and those replaced `later` keep the quorum."""
-        change, address = self._transition, f"{ip_of(host)}:{self.site.mesos.master.port}"
+        change = self._transition
+        address = f"{ip_of(host)}:{change.previous.on(host).mesos.master.port}"
         self._count_voters((*self.site.having("mesos_master"), *change.alive(later)), change.previous.quorum)
         alive, site = self.on(change.alive([host])), change.overlap("mesos_master")
         for work_dir in steps.master_work_dirs(alive).values():

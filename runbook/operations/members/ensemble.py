@@ -59,7 +59,10 @@ class EnsembleOperation(Operation):
         if not any(map(selected, self._transition.stages)):
             return
         leaving = self._running_members(self._transition.alive(self._transition.leaving("zookeeper")))
-        data = {name: steps.data_directories(self.site, name, member.config) for name, member in leaving.items()}
+        data = {
+            name: steps.data_directories(self._transition.previous, name, member.config)
+            for name, member in leaving.items()
+        }
         for position, stage in enumerate(self._transition.stages, start=1):
             if not selected(stage):
                 continue
@@ -70,7 +73,7 @@ class EnsembleOperation(Operation):
                 self._run_stage(stage, dynamic)
             if stage.leaving and stage.leaving.name in data:
                 site, directories = self._with(stage.after), data[stage.leaving.name]
-                retired = steps.retired_member(site, self.hosts().record, directories, self._alive)
+                retired = steps.retired_member(site.on(stage.leaving), self.hosts().record, directories, self._alive)
                 self.on([stage.leaving]).apply(retired)
 
     def _check_possible(self, stages: list[EnsembleStage], staying: Mapping[str, RunningMember], dynamic: bool) -> None:
@@ -129,7 +132,7 @@ class EnsembleOperation(Operation):
 
     def _join(self, stage: EnsembleStage, host: HostParameters, dynamic: bool) -> None:
         """Start a new member, and wait until it follows the leader of the others."""
-        site, member = self._with(stage.after), self._running_members((host,))[host.name]
+        site, member = self._with(stage.after).on(host), self._running_members((host,))[host.name]
         if not (member.pid and dynamic and member.config.dynamic_file):  # otherwise ZooKeeper maintains its files
             self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
             # A member that returns still has the list from before it left, but no myid.
@@ -154,7 +157,7 @@ class EnsembleOperation(Operation):
                 self._hand_over(longer, stage.leaving)
 
         def member_steps(host: HostParameters) -> list[Step]:
-            return [*settings(site, host, former=stage.leaving), self._service(site, stage)]
+            return [*settings(site, host, former=stage.leaving), self._service(site.on(host), stage)]
 
         self.on(self._transition.alive(stage.staying)).rolling(
             member_steps,
@@ -173,7 +176,7 @@ class EnsembleOperation(Operation):
             return
         ensemble = self._ensemble(site)
         if not all(_can_spare(ensemble, other).holds for other in stage.staying):
-            self.on([host]).apply([service(site, hosts=self._alive)])
+            self.on([host]).apply([service(site.on(host), hosts=self._alive)])
             self.wait_until(f"{host.name} serves", lambda: _serves(site, host))
 
     def _hand_over(self, site: Site, host: HostParameters) -> None:
@@ -181,7 +184,7 @@ class EnsembleOperation(Operation):
         self.wait_until("a member leads", lambda: Ensemble.ask(site).led())
         if Ensemble.ask(site)[host.name].mode != "leader":
             return
-        running = service(site, hosts=self._alive)
+        running = service(site.on(host), hosts=self._alive)
         self.on([host]).apply([replace(running, running=False)])
         try:
             self.wait_until("another member leads", lambda: Ensemble.ask(site).led())

@@ -34,6 +34,7 @@ def data_directories(site: Site, host: str, config: ZooCfg) -> tuple[str, ...]:
     The logs are below `dataLogDir` if that is set. Logs without their snapshots are as harmful as both together: the
     member replays them at its start (FileTxnSnapLog.java). Raises StepFailed if the place of the logs is unknown.
     """
+    site = site.on(host)
     logs = config.values.get("dataLogDir") or site.zookeeper.data_dir
     if not posixpath.isabs(logs):
         raise StepFailed(
@@ -72,7 +73,7 @@ def master_work_dirs(hosts: Hosts) -> dict[str, str]:
     for host, flags in Flags.ask(work_dir.source, hosts).items():
         try:
             flags.require_own_unit()
-            (paths[host],) = work_dir.of(flags)
+            (paths[host],) = work_dir.of(flags, host)
         except StepFailed as error:
             raise StepFailed(f"{host}: {error.message}", error.hint) from error
     return paths

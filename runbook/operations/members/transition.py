@@ -15,6 +15,7 @@ from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.steps import quorum_consequence
 from runbook.services.mysql.steps import data_host
 from runbook.site import HostParameters, Role, Site
+from runbook.site.overrides import OVERRIDABLE, uses
 
 Members = tuple[HostParameters, ...]
 
@@ -123,10 +124,12 @@ class Transition:
     def with_role(self, role: Role, members: Iterable[HostParameters]) -> Site:
         """Return an intermediate state of the site, in which exactly `members` have `role`."""
         given = {host.name: host for host in members}
+        former = {host.name: host.overrides for host in self.previous.hosts}
         hosts = []
         for host in with_former_hosts(self.site, self.previous).hosts:
             roles = [other for other in host.roles if other != role] + [role] * (host.name in given)
-            hosts.append(given.get(host.name, host).model_copy(update={"roles": tuple(roles)}))
+            own = former.get(host.name, {}) | host.overrides  # a daemon that leaves keeps its overrides until then
+            hosts.append(given.get(host.name, host).model_copy(update={"roles": tuple(roles), "overrides": own}))
         return self.site.model_copy(update={"hosts": tuple(hosts)})
 
     def overlap(self, role: Role) -> Site:
@@ -206,6 +209,12 @@ class Transition:
         for old in self.previous.having("mesos_slave"):
             if any(new.name == old.name and new.slave != old.slave for new in self.site.having("mesos_slave")):
                 yield f"the files differ in the resources or attributes of {old.name}", separately
+        former = {host.name: host for host in self.previous.hosts}
+        for host in (host for host in self.site.hosts if host.name in former):
+            for name in (name for name in OVERRIDABLE if uses(host, name) and uses(former[host.name], name)):
+                is_own = name in host.overrides or name in former[host.name].overrides
+                if is_own and self.site.on(host).value(name) != self.previous.on(host).value(name):
+                    yield f"the files differ in {name} of {host.name}", separately
         if self._runs_mysql:
             old, new = data_host(self.previous), data_host(self.site)
             if old.name != new.name and old.name not in self.lost:

@@ -69,7 +69,7 @@ def daemon_support(site: Site, host: HostParameters, facts: HostFacts) -> Daemon
 
 def leave_out(host: str, support: DaemonSupport) -> str:
     """Return the hint for a host whose daemons cannot be changed."""
-    return f"name only other hosts than {host} with --hosts; there, {support.hint}"
+    return f"give {host} `read_only: true`, or name only other hosts with --hosts; there, {support.hint}"
 
 
 class CallGuards:

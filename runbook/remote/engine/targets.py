@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 NOT_SELECTED = "not selected"
 """Why steps of hosts outside the selection are skipped."""
+READ_ONLY_HINT = "make the change by other means; or, if the runbook may change that host, remove its `read_only`"
 
 
 @dataclass(frozen=True)
@@ -44,15 +45,17 @@ class Targets:
     selected: the names of the hosts that may be changed; None for all. The others can still be read.
     max_errors: how many hosts may fail in a call; after one more, no further change starts. None for no limit.
     max_concurrency: how many hosts are changed at the same time; None for the default.
+    read_only: the names of the hosts that the parameters keep from being changed, whatever is selected.
     """
 
     selected: frozenset[str] | None = None
     max_errors: Limit | None = None
     max_concurrency: Limit | None = None
+    read_only: frozenset[str] = frozenset()
 
     def include(self, host: str) -> bool:
         """Return whether the host with this name may be changed."""
-        return self.selected is None or host in self.selected
+        return host not in self.read_only and (self.selected is None or host in self.selected)
 
     def workers(self, hosts: int) -> int | None:
         """Return how many of the selected `hosts` of a call are changed at the same time, at least 1; None: default."""

@@ -70,7 +70,7 @@ class EnsembleLock:
         self._note = note
         self._path = znode(site, NODE)  # of the lock that is being taken, or was taken last
         self._paths = tuple(dict.fromkeys((self._path, *locks.znodes(site.name, site.zookeeper.lock_path))))
-        self._tick = site.zookeeper.tick_time / 1000
+        self._tick = max(site.values_in_use("zookeeper.tick_time")) / 1000
         # The minimum session timeout is two ticks (ZooKeeper Administrator's Guide, minSessionTimeout).
         self._session = max(SESSION, 2 * self._tick)
         self._nodes: list[str] = []  # our own znodes

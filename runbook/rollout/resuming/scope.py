@@ -15,7 +15,7 @@ import msgspec
 
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.outcomes import Outcome
-from runbook.remote.engine.targets import Limit, Targets
+from runbook.remote.engine.targets import READ_ONLY_HINT, Limit, Targets
 from runbook.rollout.resuming.interval import Span, parts, select
 from runbook.site import Role, Site
 
@@ -139,11 +139,14 @@ class Scope:
         )
 
     def validate(self, site: Site) -> None:
-        """Raise ParameterError if the site lacks a selected host."""
+        """Raise ParameterError if the site lacks a selected host, or has it as `read_only`."""
         names = [host.name for host in site.hosts]
         if missing := [name for name in self.hosts if name not in names]:
             message = f"the site has no host {', '.join(missing)}"
             raise ParameterError([_problem("hosts", message, f"its hosts are {', '.join(names)}")])
+        if read_only := [name for name in self.hosts if site.host(name).read_only]:
+            message = f"`read_only` is set for {', '.join(read_only)} in the parameters"
+            raise ParameterError([_problem("hosts", message, READ_ONLY_HINT)])
 
     def refuse_unconcerned(self, site: Site, needs: Iterable[Sequence[Role]]) -> None:
         """Raise ParameterError if no chapter concerns a selected host. `needs` has the roles that each one needs."""

@@ -44,10 +44,11 @@ def if_available(mode: Mode, make: Callable[[], Table]) -> Table:
 def selected_for(claim: str, hosts: Hosts) -> Hosts:
     """Return the hosts that this run may change, and record `claim` as not evaluated for the others.
 
-    This is for claims about settings, which the other hosts cannot have yet.
+    This is for claims about settings, which the other hosts cannot have yet. The scope of the record names the
+    read-only hosts, so they get no entry here.
     """
     selected = hosts.selected()
-    if others := [host.name for host in hosts if host not in selected.members]:
+    if others := [host.name for host in hosts.managed() if host not in selected.members]:
         check(f"{claim} on {first(others, 20)}", lambda: CheckOutcome.not_evaluated(NOT_SELECTED), mode=hosts.mode)
     return selected
 

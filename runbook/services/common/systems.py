@@ -20,7 +20,8 @@ def _unsupported(hosts: Hosts) -> dict[str, DaemonSupport]:
 
 
 def require_systemd(hosts: Hosts, action: str) -> None:
-    """Raise StepFailed if one of these hosts does not run systemd. `action`: such as `drain`."""
+    """Raise StepFailed if one of these hosts is read-only or does not run systemd. `action`: such as `drain`."""
+    hosts.require_managed(action)
     for name, support in _unsupported(hosts).items():
         raise StepFailed(f"cannot {action} {name}: {support.cause}", support.hint)
 

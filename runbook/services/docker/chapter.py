@@ -71,7 +71,7 @@ class DockerHosts(ChapterWithApps):
         ApplyFailed, CheckFailed and GateRefused.
         """
         command = "rpm -Uvh" if self.site.saved_software else "yum install"
-        name = f"{command} {self.site.docker.package}"
+        name = f"{command} {' or '.join(self.site.values_in_use('docker.package'))}"
         review_route(self.hosts(), "docker")
         return steps.apply_with_restarts(self.members, lambda host: (steps.install(self.site, host),), name)
 
@@ -107,7 +107,7 @@ class DockerHosts(ChapterWithApps):
 
         Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        hosts, name = self.members.having("mesos_slave"), f"service {SLAVE} start"
+        hosts, name = self.members.managed().having("mesos_slave"), f"service {SLAVE} start"
         for host, found in hosts.examine(lambda host: daemon_containers(self.site, host, ["mesos_slave"])).items():
             if isinstance(found, dict) and found:
                 skipped(self.mode, host, name, f"{found['mesos_slave']}; the runbook leaves it as is")

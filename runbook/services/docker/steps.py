@@ -227,6 +227,7 @@ def install(site: Site, host: HostParameters | None = None) -> Step:
 
     Without `host`, the version must suit every Docker host of the site.
     """
+    site = site.on(host) if host else site
     hosts = site.having("docker") if host is None else (host,)
     has_slave = any(met_by_docker(site, member) for member in hosts)
     mesos = site.mesos.version if has_slave else ""
@@ -240,6 +241,7 @@ def service(site: Site) -> DockerService:
 
 def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:
     """Return the steps that report drift, write the `settings` of a host, and run Docker with them."""
+    site = site.on(host)
     declared, daemon = site.declared(host, "docker"), service(site)
     if not declared:
         return *drift(site), daemon

@@ -48,9 +48,8 @@ def units_table(site: Site, hosts: Hosts) -> Table:
 
     Hosts with the same unit share a row.
     """
-    step = packaged_unit(site)
     hosts_of: dict[tuple[str, str], list[str]] = {}
-    for host, answer in hosts.examine(lambda host: read_unit(step, host)).items():
+    for host, answer in hosts.examine(lambda host: read_unit(packaged_unit(site.on(host.name)), host)).items():
         cells = (_problem(str(answer)), "") if isinstance(answer, Unknown) else answer
         hosts_of.setdefault(cells, []).append(host)
     rows = [(", ".join(names), state, text) for (state, text), names in hosts_of.items()]

@@ -85,9 +85,11 @@ class _Rules(ABC):
     def is_back(self, host: HostParameters) -> CheckOutcome:
         """Check that the daemon works on a host."""
 
-    def _unless_declared(self, section: str, name: str, version: str | None) -> tuple[str, str] | None:
+    def _unless_declared(
+        self, host: HostParameters, section: str, name: str, version: str | None
+    ) -> tuple[str, str] | None:
         """Refuse another package than that of the parameters: the order of an upgrade is judged by them."""
-        declared = self.site.value(section)
+        declared = self.site.on(host).value(section)
         if (name, version) == (declared.package, declared.version):
             return None
         return (
@@ -98,10 +100,10 @@ class _Rules(ABC):
 
 class _ZooKeeperRules(_Rules):
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
-        return JudgedStep(step, replace(zookeeper.service(self.site, hosts=self.hosts), running=step.running))
+        return JudgedStep(step, replace(zookeeper.service(self.site.on(host), hosts=self.hosts), running=step.running))
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        return JudgedStep(step, zookeeper.service(self.site, hosts=self.hosts), refusal=_unless_plain(name))
+        return JudgedStep(step, zookeeper.service(self.site.on(host), hosts=self.hosts), refusal=_unless_plain(name))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return ensemble_of(self.site, running_members(self.site, self.hosts)).order(hosts)
@@ -112,9 +114,9 @@ class _ZooKeeperRules(_Rules):
 
 class _MesosRules(_Rules):
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        steps = mesos.install(self.site, UpgradeOrder(self.site, self.role, self.hosts))
+        steps = mesos.install(self.site.on(host), UpgradeOrder(self.site, self.role, self.hosts))
         judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
-        return JudgedStep(step, judge, keep_setup(judge.name), self._unless_declared("mesos", name, version))
+        return JudgedStep(step, judge, keep_setup(judge.name), self._unless_declared(host, "mesos", name, version))
 
 
 class _MasterRules(_MesosRules):
@@ -163,10 +165,10 @@ class _MarathonRules(_Rules):
         return JudgedStep(step, replace(judge, running=step.running, guard=guard))
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
-        declared, order = self.site.marathon, UpgradeOrder(self.site, self.role, self.hosts)
+        declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.hosts)
         # A judge installs nothing, so it needs no file.
         judge = MarathonPackage(declared.package, declared.version, Path("none.rpm"), "0" * 64, order=order)
-        return JudgedStep(step, judge, refusal=self._unless_declared("marathon", name, version))
+        return JudgedStep(step, judge, refusal=self._unless_declared(host, "marathon", name, version))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return Instances.ask(self.site).order(hosts)
@@ -183,7 +185,7 @@ class _DockerRules(_Rules):
         self._before = DockerSnapshot.take(self.site, daemon_states(self.hosts))
 
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
-        judge = replace(docker.service(self.site), running=step.running, restart_if_newer=(SETTINGS,))
+        judge = replace(docker.service(self.site.on(host)), running=step.running, restart_if_newer=(SETTINGS,))
         return JudgedStep(step, judge, REMEMBER if step.running else "")
 
     def package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:

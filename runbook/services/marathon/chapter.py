@@ -111,11 +111,15 @@ class MarathonChapter(ChapterWithApps):
         """
         if self.mode is not Mode.VERIFY:  # an installed package can be verified without the file
             self.site.check_files(["marathon"], skip_unknown=self._is_inherited())
-        step = self._package()
         if upgrades_daemons(review_route(self.hosts(), "marathon"), "marathon"):
             return self._roll(upgrade=True)
-        needed = *saved.java(self.site), *saved.dependencies(self.site, step.package, step.version)
-        return self.members.apply([*needed, step], name=f"rpm -ivh {step.file.name}", deadline=UPLOAD_DEADLINE)
+
+        def installation(host: HostParameters) -> list[Step]:
+            step = self._package(host)
+            return [*saved.java(self.site), *saved.dependencies(self.site, step.package, step.version), step]
+
+        file = steps.install(self.site, needs_file=False).file
+        return self.members.apply(installation, name=f"rpm -ivh {file.name}", deadline=UPLOAD_DEADLINE)
 
     def _is_inherited(self) -> bool:
         """Return whether the RPM file was never provided, and every host has Marathon already."""
@@ -211,7 +215,7 @@ class MarathonChapter(ChapterWithApps):
     def registered(self) -> CheckResult:
         """4.2, check: the leading master lists Marathon's framework as active.
 
-        The leader must also run with the desired settings, unless `--hosts` leaves it out.
+        The leader must also run with the desired settings, unless `--hosts` or `read_only` leaves it out.
         """
         selected_for("Marathon runs with the desired settings", self.members)
         name = "the framework is registered"
@@ -354,7 +358,9 @@ class MarathonChapter(ChapterWithApps):
     @section("4.3 hosts", "Lost hosts and their tasks")
     def lost_hosts(self) -> CheckResult:
         """4.3, check: no host is lost. If one is, the result lists the tasks that ran there and where they run now."""
-        silent = [host for host, output in self.hosts().run(":", deadline=5.0).items() if output.error is not None]
+        silent = [
+            host for host, output in self.hosts().managed().run(":", deadline=5.0).items() if output.error is not None
+        ]
         return self.check("every host that runs tasks is available", lambda: self._losses(silent), deadline=30.0)
 
     # operations beyond the document
@@ -377,7 +383,12 @@ class MarathonChapter(ChapterWithApps):
         if leader is None or self.hosts().targets.include(leader):
             return framework.registered()
         outcome = replace(framework, settings=()).registered()
-        if outcome.holds:
+        if outcome.holds and self.site.host(leader).read_only:
+            emit(
+                event="note",
+                text=f"{leader} leads, and is read-only: {'; '.join(framework.settings)}. Change it by hand",
+            )
+        elif outcome.holds:
             text = f"{leader} leads, and --hosts leaves it out: {'; '.join(framework.settings)}"
             emit(event="note", text=f"{text}. Apply chapter 4 to {leader} too, or change it by hand")
         return outcome
@@ -388,17 +399,17 @@ class MarathonChapter(ChapterWithApps):
                 marathon.info()  # raises if there is no Marathon yet, and so no data
         return StoredState.ask(self.site).within_limit()
 
-    def _package(self) -> Rpm:
+    def _package(self, member: HostParameters) -> Rpm:
         def leader_last(host: str, _: Change) -> Sequence[Precondition]:
             return [Precondition(f"{host} does not lead older instances", lambda: self._is_not_too_early(host))]
 
         order = UpgradeOrder(self.site, "marathon", self.members, leader_last)
-        return steps.install(self.site, order, needs_file=False)
+        return steps.install(self.site.on(member), order, needs_file=False)
 
     def _is_not_too_early(self, host: str) -> CheckOutcome:
         """The first new instance that leads may migrate the state, so no older one may be left by then."""
         others = {name: versions for name, versions in Inventory.ask(self.members).hosts.items() if name != host}
-        current = ("", self.site.marathon.version)
+        current = ("", self.site.on(host).marathon.version)
         older = [name for name, versions in others.items() if versions.in_effect("marathon") not in current]
         instances = self._instances()
         if older and instances.may_lead(host):
@@ -410,7 +421,7 @@ class MarathonChapter(ChapterWithApps):
         self, host: HostParameters, flags: Flags, upgrade: bool = False, awaits_mesos: bool = False
     ) -> Sequence[Step]:
         # a plan must foresee the files and the start of a package that is not installed yet
-        planned = (self._package(),) if upgrade or self.mode is Mode.PLAN else ()
+        planned = (self._package(host),) if upgrade or self.mode is Mode.PLAN else ()
         start = steps.start_steps(self.site, host, flags, self.members, awaits_mesos=awaits_mesos)
         return *([OwnUnit(flags.source)] if upgrade else []), *planned, *start
 

@@ -360,6 +360,8 @@ def other_settings(site: Site, info: Mapping[str, Any], *, with_flags: bool = Tr
     current = {(section, name): (info.get(section) or {}).get(name) for section, name in desired}
     # Any instance may lead. The steps on its host compare what it keeps as found.
     kept = {name for host in site.having("marathon") for name in found_flags(site, host.name, "marathon")}
+    if (port := current["http_config", "http_port"]) in site.values_in_use("marathon.http_port"):
+        desired["http_config", "http_port"] = port  # any instance may lead
     differences = [
         f"--{name} is {mask(str(current[section, name]))}, expected {mask(str(value))}"
         for (section, name), value in desired.items()

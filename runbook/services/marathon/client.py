@@ -123,7 +123,7 @@ class InstanceView:
 class Marathon(HttpClient):
     """A client for all instances of one Marathon. `instances` maps their names in messages to `http://host:port`.
 
-    `announced_port`: the port by which the instances name each other, if it is not that of these URLs.
+    `announced_port`: the port by which the instances name each other, or that of each, if not that of these URLs.
     `kept`: by the id of an app, the fields that are no difference if its desired definition omits them.
     `task_health`: returns the health of tasks by id, for the results that Marathon lacks (`command_health`).
     """
@@ -134,7 +134,7 @@ class Marathon(HttpClient):
         *,
         timeouts: Timeouts = TIMEOUTS,
         protection: Protection = OPEN,
-        announced_port: int | None = None,
+        announced_port: int | Mapping[str, int] | None = None,
         kept: Mapping[str, Sequence[str]] | None = None,
         task_health: Callable[[], Mapping[str, bool]] = dict,
     ) -> None:
@@ -157,7 +157,9 @@ class Marathon(HttpClient):
             {host.name: instance_url(site, host) for host in hosts or site.having("marathon")},
             timeouts=timeouts,
             protection=Protection.of_marathon(site),
-            announced_port=site.marathon.announced_port,
+            announced_port={
+                host.name: site.on(host).marathon.announced_port for host in hosts or site.having("marathon")
+            },
             kept={app_id(site.mysql.app): ["acceptedResourceRoles"]},  # MySQL has no parameter for it
             task_health=lambda: health_in_mesos(site),
         )
@@ -165,6 +167,8 @@ class Marathon(HttpClient):
     def announced(self, instance: str) -> str:
         """Return the `host:port` by which Marathon and its election name an instance."""
         host, _, port = self.instances[instance].address.rpartition(":")
+        if isinstance(self._announced_port, Mapping):
+            return f"{host}:{self._announced_port[instance]}"
         return f"{host}:{self._announced_port or port}"
 
     @property

@@ -103,7 +103,8 @@ def stalled_hosts(hosts: Hosts) -> list[str]:
 
 def none_stalled(hosts: Hosts, joined: JoinTimes | None = None) -> CheckOutcome:
     """Check that no instance on these hosts has stalled. All must answer; without `joined`, their logs must show it."""
-    if version_numbers(hosts.site.marathon.version) >= (1, 2):  # an upgrade may still meet instances of 1.1
+    oldest = min(map(version_numbers, hosts.site.values_in_use("marathon.version")))
+    if oldest >= (1, 2):  # an upgrade may still meet instances of 1.1
         states = hosts.examine(logs_stall)
     else:
         states = hosts.examine(partial(has_stalled, joined=joined) if joined else is_stalled)

@@ -90,6 +90,7 @@ def needs_no_file(site: Site, host: HostFacts) -> bool:
 
     That is so for the RPM in the parameters' version, and for any Marathon that does not come from an RPM.
     """
+    site = site.on(host.name)
     artifact = site.artifacts.get(site.marathon.artifact)
     if artifact is not None and artifact.sha256 != UNKNOWN_SHA256:
         return False
@@ -106,6 +107,7 @@ def desired(site: Site, host: HostParameters) -> DesiredSettings:
     Packages from 1.5 on run Marathon as a separate user, which would also run the tasks if `mesos_user` were not set
     to root. That flag is left alone if `allowed_flags` has it.
     """
+    site = site.on(host)
     marathon = site.marathon
     flags: dict[str, str | None] = {
         "master": with_digest(site.mesos_zk, site.mesos.zk_digest),

@@ -84,9 +84,11 @@ class MesosChapter(Chapter):
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""
         if upgrades_daemons(review_route(self.hosts(), role), role):
             return upgrade()
-        package = steps.install(self.site, UpgradeOrder(self.site, role, self.members))
+        order = UpgradeOrder(self.site, role, self.members)
         command = "rpm -Uvh" if self.site.saved_software else "yum install"
-        return self.members.apply(package, name=f"{command} {self.site.mesos.package}")
+        return self.members.apply(
+            lambda host: steps.install(self.site.on(host), order), name=f"{command} {self.site.mesos.package}"
+        )
 
     def _versions(self) -> Table:
         """Return the installed versions, and record them."""
@@ -196,7 +198,7 @@ class MesosMasters(MesosChapter):
         )
 
     def _start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
-        site = self.site
+        site = self.site.on(host)
         configures = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
         can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
         return (
@@ -230,6 +232,8 @@ class MesosMasters(MesosChapter):
         hosts = with_systemd("log lines reach their files", hosts)
 
         def delivered() -> CheckOutcome:
+            if not hosts.managed():
+                return CheckOutcome.not_applicable("no host is selected")
             if self.may_act:
                 return syslog.delivered(self.site, hosts.selected())
             text = "the check writes to each log, so it needs mode apply, or verify with --active-checks"
@@ -245,10 +249,15 @@ class MesosMasters(MesosChapter):
     @section("2.2.7 election", "Log lines of the election")
     def election_lines(self) -> CheckResult:
         """Check that every master's current log names the leader, and that one log shows the registry's recovery."""
-        return self.check("the log of every master shows the election", self._election, deadline=150.0)
+        masters = "every master"
+        if any(host.read_only for host in self.members):
+            masters += " that the runbook manages"
+        return self.check(f"the log of {masters} shows the election", self._election, deadline=150.0)
 
     def _election(self) -> CheckOutcome:
-        reached = logs.reached_milestones(self.members, self._logs, self.program, ELECTION)
+        if not (managed := self.members.managed()):
+            return CheckOutcome.not_applicable("no master is selected")
+        reached = logs.reached_milestones(managed, self._logs, self.program, ELECTION)
         logged = {host: log for host, log in reached.items() if log.is_logged}
         silent = logs.not_logged(reached)
         named = {host: log.details.get("names the leader") for host, log in reached.items()}
@@ -256,7 +265,8 @@ class MesosMasters(MesosChapter):
         # In later versions of Mesos, the elected master does not name itself.
         if unaware := [host for host, log in logged.items() if not named[host] and "is elected" not in log.details]:
             problems.append(f"the log of {', '.join(unaware)} names no leader")
-        if not silent and not any("has the registry" in log.details for log in reached.values()):
+        has_all_logs = not silent and len(managed) == len(self.members)
+        if has_all_logs and not any("has the registry" in log.details for log in reached.values()):
             problems.append("no log shows a master that was elected and recovered the registry")
         if silent and not problems:
             return CheckOutcome.not_applicable(f"{silent}; 2.3 asks the masters")
@@ -339,7 +349,7 @@ class MesosSlaves(MesosChapter):
     @section("3.2 forecast", "Effect of the new settings on each slave")
     def foresee(self) -> Table:
         """Return what the new settings will do to each slave: nothing, a restart, a first registration, or a reset."""
-        self._foreseen = forecast.forecasts(self.site, self.members)
+        self._foreseen = forecast.forecasts(self.site, self.members.managed())
         return forecast.table(self._foreseen.values())
 
     @section("3.2", "Configure and start, one slave at a time")
@@ -380,7 +390,7 @@ class MesosSlaves(MesosChapter):
 
         def end(host: HostParameters) -> list[Step]:
             try:
-                work_dirs = (*work_dir.of(flags[host.name]), self.site.mesos.slave.work_dir, DEFAULT_WORK_DIR)
+                work_dirs = (*work_dir.of(flags[host.name]), self.site.on(host).mesos.slave.work_dir, DEFAULT_WORK_DIR)
             except StepFailed as error:
                 return [RefusedSettings.because(SLAVE, error)]
             return [EndLeftoverTasks(tuple(dict.fromkeys(work_dirs)))]

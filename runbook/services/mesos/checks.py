@@ -81,7 +81,7 @@ def _process_and_replica(site: Site, host: HostFacts) -> tuple[bool, bool]:
     """Return whether a host runs a master, and whether it has a log replica. Raises StepFailed."""
     directory = directories(site, MASTER, "work_dir")
     flags = Flags.read(directory.source, host)
-    (work_dir,) = directory.of(flags)
+    (work_dir,) = directory.of(flags, host.name)
     return flags.launch.process is not None, has_replica(host, work_dir)
 
 
@@ -126,9 +126,9 @@ def _detected(host: HostParameters) -> dict[str, str]:
     return {"ip": ip_of(host), "hostname": host.address}
 
 
-def _addresses(site: Site, role: Role, port: int) -> dict[str, str]:
+def _addresses(site: Site, role: Role, port: str) -> dict[str, str]:
     """Return the `ip:port` that the daemon of each host with `role` announces, by host name."""
-    return {name: f"{ip}:{port}" for name, ip in ips_of(site.having(role)).items()}
+    return {name: f"{ip}:{site.on(name).value(port)}" for name, ip in ips_of(site.having(role)).items()}
 
 
 class _Turn(IntEnum):
@@ -174,7 +174,7 @@ class MasterEnsemble:
         members = {host.name: host for host in (*site.having("mesos_master"), *also)}
         if also:
             members |= {host.name: host for host in site.hosts if ip_of(host) in map(_ip, election.replicas)}
-        addresses = {name: f"{ip}:{site.mesos.master.port}" for name, ip in ips_of(members.values()).items()}
+        addresses = {name: f"{ip}:{site.on(name).mesos.master.port}" for name, ip in ips_of(members.values()).items()}
         with Masters(MesosMaster.of(site, host) for host in members.values()) as masters:
             ensemble = cls(masters.views(), election, addresses, site.quorum)
         if hosts is None:
@@ -518,7 +518,7 @@ class Registrations:
     @classmethod
     def ask(cls, site: Site) -> Registrations:
         """Ask the leader for its state. If no leader answers, set `problem` instead of raising the error."""
-        addresses = _addresses(site, "mesos_slave", site.mesos.slave.port)
+        addresses = _addresses(site, "mesos_slave", "mesos.slave.port")
         with masters_of(site) as masters:
             try:
                 return cls(addresses, masters.cluster())

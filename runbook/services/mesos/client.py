@@ -35,12 +35,12 @@ State = Mapping[str, Any]
 
 def master_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the master on a host."""
-    return f"{_scheme(site)}://{host.address}:{site.mesos.master.port}"
+    return f"{_scheme(site)}://{host.address}:{site.on(host).mesos.master.port}"
 
 
 def slave_url(site: Site, host: HostParameters) -> str:
     """Return the base URL of the slave on a host."""
-    return f"{_scheme(site)}://{host.address}:{site.mesos.slave.port}"
+    return f"{_scheme(site)}://{host.address}:{site.on(host).mesos.slave.port}"
 
 
 def _scheme(site: Site) -> str:

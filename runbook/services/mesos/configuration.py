@@ -25,6 +25,7 @@ def parameters_of(site: Site, program: str) -> MesosMasterParameters | MesosSlav
 
 def desired_master(site: Site, host: HostParameters) -> DesiredSettings:
     """Return the flags of a master that have parameters of their own (2.2.3 to 2.2.5)."""
+    site = site.on(host)
     master = site.mesos.master
     flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
     flags |= {"zk": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": master.log_dir}
@@ -34,6 +35,7 @@ def desired_master(site: Site, host: HostParameters) -> DesiredSettings:
 
 def desired_slave(site: Site, host: HostParameters, *, docker: bool) -> DesiredSettings:
     """Return the flags of a slave that have parameters of their own (3.2). `docker`: whether Docker is installed."""
+    site = site.on(host)
     flags = {"master": with_digest(site.mesos_zk, site.mesos.zk_digest), "log_dir": site.mesos.master.log_dir}
     return own_settings({**flags, **slave_flags(site, host, docker=docker)}) | found_settings(site, host, "mesos_slave")
 

@@ -99,9 +99,13 @@ def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
 
 def directories(site: Site, program: str, *flags: str) -> DaemonDirectories:
     """Return the directories that these flags of a program name on each host: `work_dir`, `log_dir`, or both."""
-    parameters = site.mesos.master if program == MASTER else site.mesos.slave
-    expected = {"work_dir": parameters.work_dir, "log_dir": site.mesos.master.log_dir}
-    return DaemonDirectories(flag_source(program, site), {name: expected[name] for name in flags})
+
+    def expected(view: Site) -> dict[str, str]:
+        parameters = view.mesos.master if program == MASTER else view.mesos.slave
+        paths = {"work_dir": parameters.work_dir, "log_dir": view.mesos.master.log_dir}
+        return {name: paths[name] for name in flags}
+
+    return DaemonDirectories(flag_source(program, site), expected(site), lambda host: expected(site.on(host)))
 
 
 # desired flags
@@ -112,6 +116,7 @@ def master_flags(site: Site, host: HostParameters) -> dict[str, str]:
 
     Raises EndpointUnreachable if this machine cannot resolve the address of the host.
     """
+    site = site.on(host)
     master = site.mesos.master
     flags = {"quorum": str(site.quorum), "ip": ip_of(host), "hostname": host.address, "port": str(master.port)}
     flags |= {"zk": site.mesos_zk, "work_dir": master.work_dir, "log_dir": master.log_dir}
@@ -143,6 +148,7 @@ def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, 
     minute; and the default work_dir is below /tmp. `docker`: whether Docker is installed on the host. Without Docker, a
     slave with the containerizer `docker` does not start.
     """
+    site = site.on(host)
     slave = site.mesos.slave
     amounts = {"cpus": host.slave.cpus, "mem": host.slave.mem}
     resources = [f"{name}:{show(amount)}" for name, amount in amounts.items() if amount is not None]
@@ -162,6 +168,7 @@ def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, 
 
 def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
     """Return the flags that a running slave must report, except `containerizers`, which depends on Docker."""
+    site = site.on(host)
     flags = slave_flags(site, host, docker=True) | {"master": site.mesos_zk, "log_dir": site.mesos.master.log_dir}
     del flags["containerizers"]
     return _with_found(flags, site, host, "mesos_slave") | _reported(site, host, SLAVE)

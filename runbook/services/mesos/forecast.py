@@ -271,6 +271,7 @@ def _forecast(
     read: Flags,
     upgraded: bool,
 ) -> Forecast:
+    site = site.on(host)
     (work_dir,) = directories(site, SLAVE, "work_dir").of(read)
     boot_file = f"{work_dir}/meta/boot_id"
     facts.load([LinkStatus(latest_path(work_dir)), FileText(boot_file)])

@@ -6,8 +6,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from runbook.errors import ServiceError, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.services.common.daemon.configured import connected, in_place
@@ -16,6 +18,7 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.writing import RefusedSettings, seen_from, unless_refused
 from runbook.services.common.deployments import before_interruption
 from runbook.services.mesos.checks import MasterEnsemble, catching_up
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.forecast import Forecast, forecasts
 from runbook.services.mesos.reset import RESET, describe_loss, latest_path
@@ -119,6 +122,19 @@ def before_stop_of_master(site: Site | None, host: str, change: Change) -> Seque
     if "stop" not in change.actions:
         return []
     return [*(before_interruption(site, change) if site else ()), Precondition(claim, can_stop)]
+
+
+def require_quorum_of_read_only(site: Site) -> None:
+    """Raise StepFailed unless each read-only master runs with the quorum of the site: all masters need the same."""
+    for host in (host for host in site.having("mesos_master") if host.read_only):
+        try:
+            with MesosMaster.of(site, host) as master:
+                quorum = master.flags().get("quorum")
+        except ServiceError as error:
+            quorum = f"unknown ({error.message})"
+        if quorum != str(site.quorum):
+            message = f"all masters need the quorum {site.quorum}, but that of the read-only {host.name} is {quorum}"
+            raise StepFailed(message, READ_ONLY_HINT)
 
 
 def led(site: Site) -> Precondition:

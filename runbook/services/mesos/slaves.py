@@ -215,6 +215,7 @@ def start_steps(
     `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
     `refusal`: why this slave must not be changed.
     """
+    site = site.on(host)
     if forecast.problem:
         message = f"could not determine the effect of the settings: {forecast.problem}"
         return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
@@ -263,7 +264,7 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
         return outcome
     mesos = hosts.site.mesos
     reached = logs.reached_milestones(
-        hosts, directories(hosts.site, SLAVE, "log_dir"), mesos.slave_program, REGISTRATION
+        hosts.managed(), directories(hosts.site, SLAVE, "log_dir"), mesos.slave_program, REGISTRATION
     )
     unconfirmed = [host for host, log in reached.items() if log.is_logged and "is registered" not in log.details]
     if unconfirmed:
@@ -271,6 +272,8 @@ def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
         return CheckOutcome(False, text, outcome.table, f"read {mesos.slave_program}.INFO there")
     if silent := logs.not_logged(reached):
         return replace(outcome, text=f"{outcome.text}; {silent}")
+    if len(reached) < len(hosts):
+        return outcome
     return CheckOutcome(True, f"{outcome.text}, and their logs confirm it", outcome.table)
 
 
@@ -286,7 +289,8 @@ def offered(site: Site, hosts: Hosts) -> CheckOutcome:
     offers = [offer.beside(others[offer.host]) for offer in offers]
     table = pd.DataFrame([offer.row for offer in offers], columns=["host", "ports", "containerizers", "findings"])
     wrong = [offer.host for offer in offers if offer.problems]
-    text = f"{', '.join(wrong)}: see the table" if wrong else f"{len(offers)} slaves offer {site.mesos.slave.ports}"
+    ports = " or ".join(dict.fromkeys(offer.ports for offer in offers))
+    text = f"{', '.join(wrong)}: see the table" if wrong else f"{len(offers)} slaves offer {ports}"
     hint = "run section 3.2 again: it writes the files and restarts the slave"
     if any(others.values()):
         hint = f"stop any slave that was started by hand, and end its tasks; then {hint}"
@@ -306,6 +310,7 @@ class _Offer:
     @classmethod
     def of(cls, site: Site, host: HostParameters, entry: SlaveRecord | None, state: State | None) -> _Offer:
         """Compare the entry of a slave in the leader's state, and its own state, with the parameters."""
+        site = site.on(host)
         if entry is None:
             return cls(host.name, ["not registered"])
         ports, desired = entry.resources.ports, site.mesos.slave.ports

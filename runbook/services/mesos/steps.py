@@ -38,7 +38,13 @@ from runbook.services.mesos.checks import has_replica, is_one_step
 from runbook.services.mesos.checks import replicated_log as replicated_log
 from runbook.services.mesos.configuration import daemon, desired_master, desired_slave, parameters_of, written
 from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE
-from runbook.services.mesos.guards import MasterGuard, Observer, SlaveGuard, before_stop_of_master
+from runbook.services.mesos.guards import (
+    MasterGuard,
+    Observer,
+    SlaveGuard,
+    before_stop_of_master,
+    require_quorum_of_read_only,
+)
 from runbook.services.mesos.reset import StopSlave
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MesosPackage
@@ -70,6 +76,7 @@ def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
     """Return the steps that block the start of both services and install the package (2.1).
 
     Replacing another version is an upgrade, in the place that `order` gives it (default: that of the host's roles).
+    For a host with `overrides`, pass `site.on(host)`.
     """
     name, order = site.mesos.package, order or UpgradeOrder(site, "mesos_master")
     needs_cgroup_v1 = order.role == "mesos_slave" and not site.mesos.slave.allow_cgroup_v2
@@ -251,6 +258,7 @@ def master_settings(
 
     Raises StepFailed if they cannot be put in force.
     """
+    site = site.on(host)
     desired = {name: value for name, value in desired_master(site, host).items() if names is None or name in names}
     return _master_files(site, edits_for(desired, flags), flags, with_url="zk" in desired)
 
@@ -260,6 +268,8 @@ def _master_files(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: 
     values = {edit.name: edit.value for edit in edits if edit.value is not None}
     if "quorum" in values:
         quorum, work_dir = flags.value("quorum") or "", flags.value("work_dir") or site.mesos.master.work_dir
+        if quorum != values["quorum"]:
+            require_quorum_of_read_only(site)
         in_force = quorum if quorum.isdecimal() else ""
         guarded.append(Quorum(QUORUM_FILE, f"{values['quorum']}\n", work_dir=work_dir, in_force=in_force))
     if "work_dir" in values:
@@ -281,6 +291,7 @@ def master_start(
 
     Declared flags are written here, in one wave with the restart, so that a refused gate leaves no file behind.
     """
+    site = site.on(host)
     edits = edits_for({**(desired_master(site, host) if configures else {}), **flags.declared}, flags)
     return (
         *_master_files(site, edits, flags, with_url=configures),
@@ -310,6 +321,7 @@ def master_service(
     first). `edits`: what earlier steps write.
     """
     host = host or site.having("mesos_master")[0]
+    site = site.on(host)
     step = daemon(
         site, MASTER, host, edits, partial(MasterService, quorum=site.quorum, work_dir=site.mesos.master.work_dir)
     )

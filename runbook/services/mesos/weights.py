@@ -14,7 +14,9 @@ from runbook.site import Site
 def ignored_weights(site: Site, masters: Masters) -> CheckOutcome | None:
     """Return a failure if the leader does not use its declared flag `weights`. Raises ServiceError."""
     is_declared = any(site.declared(host, "mesos_master").get("weights") for host in site.having("mesos_master"))
-    if not is_declared or version_numbers(site.mesos.version) < (1,):
+    if not is_declared or min(version_numbers(site.on(host).mesos.version) for host in site.having("mesos_master")) < (
+        1,
+    ):
         return None
     leader = masters.leader()
     if not (flag := leader.flags().get("weights")):

@@ -41,6 +41,7 @@ _MESOS, _DOCKER = ProgramVersion("mesos-master"), ProgramVersion("docker")
 
 def versions(site: Site, host: HostFacts) -> dict[str, str]:
     """Return the version of each of SOFTWARE, NOT_INSTALLED, or `unknown`. Raises the errors of the connection."""
+    site = site.on(host.name)
     marathon = InstalledPackage(site.marathon.package)
     host.load([OS_RELEASE, Uname(), zookeeper_script(site), _MESOS, marathon, _DOCKER, AllContainers()])
     readers: dict[str, Callable[[], str | None]] = {
@@ -103,7 +104,7 @@ def readiness(result: preflight.Preflight, hosts: Hosts) -> CheckOutcome:
         causes = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in unknown)
         return CheckOutcome.not_evaluated(f"no problem was found, but some checks are unknown: {causes}")
     text = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in problems) or "no host has a problem"
-    hint = "follow the hints in the table, or leave out a host with --hosts"
+    hint = "follow the hints in the table, or leave out a host with --hosts or `read_only: true`"
     return CheckOutcome(not problems, text, result.frame.reset_index(), hint, blocks=True)
 
 

@@ -7,6 +7,7 @@ must be short, because it is shown in a table cell.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -34,6 +35,7 @@ from runbook.remote.engine.guarding import daemon_support, leave_out
 from runbook.remote.probes import ahead
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
+from runbook.services.common.daemon.containers import PROGRAMS, own_processes
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.docker.steps import needed_images
@@ -67,6 +69,9 @@ from runbook.wording import first
 UNPACKED = 3
 """The estimated size of an unpacked image, as a multiple of the size of its (possibly compressed) archive."""
 
+FULL = 0.1
+"""The free GB below which a daemon may fail to write, or to start again."""
+
 _INSTALLERS = frozenset({"yum", "rpm"})
 
 T = TypeVar("T")
@@ -99,8 +104,11 @@ def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = Fals
     if site.saved_software:
         checks["software"] = _software
     results: dict[str, tuple[Finding, ...]] = {}
+    read_only = {host.name for host in site.hosts if host.read_only}
     for findings in run_concurrently(partial(_findings, site, checks), reports):
         for name, finding in findings.items():
+            if finding.severity is Severity.PROBLEM and finding.subject in read_only:  # no chapter fails there
+                finding = replace(finding, severity=Severity.WARNING)
             results[name] = (*results.get(name, ()), finding)
     return results
 
@@ -123,7 +131,7 @@ def _findings(site: Site, checks: Mapping[str, Check], report: HostReport) -> di
         return findings
     for name, check in checks.items():
         try:
-            findings[name] = check(site, report)
+            findings[name] = check(site.on(report.host), report)
         except StepFailed as error:
             findings[name] = report.unknown(error)
         except RunbookError as error:  # the connection was lost
@@ -207,6 +215,8 @@ def _systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
         return report.warning("degraded", evidence, "see systemctl --failed")
     if is_up:
         return report.ok(state)
+    if report.host.read_only:
+        return report.ok("not needed: read-only")
     support = daemon_support(site, report.host, report.facts)
     if support.level < SupportLevel.CHANGE:
         evidence = f"{support.cause}: the runbook reads and backs up its daemons, but cannot verify or change them"
@@ -222,6 +232,14 @@ def _systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
 # memory, disk, tools
 
 
+def _runs_its_daemons(report: HostReport) -> bool:
+    """Return whether all daemons of the host run. That outweighs an estimate of what an installation needs."""
+    roles = report.host.roles
+    if not all(own_processes(report.facts, role) for role in roles if role in PROGRAMS):
+        return False
+    return "docker" not in roles or bool(docker_daemon(report.facts))
+
+
 def _memory(site: Site, report: HostReport) -> Finding:
     capacity = report.facts.need(Capacity())
     available = capacity.memory >> 20
@@ -230,7 +248,8 @@ def _memory(site: Site, report: HostReport) -> Finding:
     if available >= required:
         return report.ok(summary)
     evidence = f"{available} MB of memory, but its roles need about {required} MB before the first task"
-    return report.problem(summary, evidence, "add memory, or move roles to other hosts")
+    add = report.warning if _runs_its_daemons(report) else report.problem
+    return add(summary, evidence, "add memory, or move roles to other hosts")
 
 
 def _disk(site: Site, report: HostReport) -> Finding:
@@ -245,14 +264,21 @@ def _disk(site: Site, report: HostReport) -> Finding:
     if not short:
         return report.ok(summary)
     evidence = "; ".join(f"{free[mount]:.1f} GB free at {mount}, {required[mount]:g} GB required" for mount in short)
-    add = report.problem if any(free[mount] < required[mount] / 4 for mount in short) else report.warning
+    is_too_small = any(free[mount] < required[mount] / 4 for mount in short) and not _runs_its_daemons(report)
+    add = report.problem if is_too_small or min(free.values()) < FULL else report.warning
     return add(summary, evidence, "free space, or choose other directories in the parameters")
 
 
 def _tools(site: Site, report: HostReport) -> Finding:
     if containers := report.containers(site):
+        if report.host.read_only:
+            return report.ok("in containers")
         evidence = f"{'; '.join(map(str, containers.values()))}: the chapter of such a daemon is refused"
-        return report.problem("in containers", evidence, "name the chapters of the other daemons with --chapters")
+        return report.problem(
+            "in containers",
+            evidence,
+            "give the host `read_only: true`, or name the chapters of the other daemons with --chapters",
+        )
     roles = report.host.roles
     required = dict.fromkeys((*TOOLS, *(tool for role in roles for tool in ROLES[role].tools)))
     missing = [tool for tool in required if not report.has(tool) and tool != "java"]

@@ -105,6 +105,7 @@ class HostReport:
 
 def ask(site: Site, host: HostParameters, hosts: Hosts) -> HostReport:
     """Return the report of one host, and try its ports from this machine, by the route that the chapters take."""
+    site = site.on(host)
     output, facts = hosts.only(host.name).run(timed(":"))[host.name], hosts.reading(host.name)
     if not output.ok:
         return HostReport(host, output, facts, {})
@@ -133,6 +134,7 @@ def _answers(address: str, port: int) -> bool:
 
 def required_space(site: Site, host: HostParameters) -> dict[str, float]:
     """Return the GB that should be free on a host, by directory."""
+    site = site.on(host)
     space = {state_path(): 1.0}
     for role in host.roles:
         for directory, gigabytes in ROLES[role].disk.items():

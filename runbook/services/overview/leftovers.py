@@ -87,6 +87,7 @@ def ask(site: Site, hosts: Hosts) -> dict[str, list[ManualLeftover | Unknown]]:
 
 def leftovers(site: Site, host: HostParameters, facts: HostFacts) -> Iterator[ManualLeftover | Unknown]:
     """Yield the leftovers on a host, and `Unknown` for each kind that cannot be read. Raises HostUnreachable."""
+    site = site.on(host)
     archives = [PathStatus(f"/tmp/{name}.tar") for name in ARCHIVES]
     definitions = [FileText(f"{home}/mysql.json") for home in (f"/home/{host.ssh.user}", "/root", "/tmp")]
     myid = FileText(f"{site.zookeeper.conf_dir}/myid")

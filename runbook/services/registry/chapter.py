@@ -118,7 +118,7 @@ class RegistryChapter(ChapterWithApps):
             current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
             # An operation that includes this section starts no app before it.
             tasks = None if self._is_included else ExpectedTasks.on(self.site, host, due)
-            return steps.trust_steps(self.site, current, self.mode, self._ca, tasks=tasks)
+            return steps.trust_steps(self.site.on(host), current, self.mode, self._ca, tasks=tasks)
 
         return one_at_a_time(self.dockers.for_daemons(), trust_steps, trusts, "trust in the registry")
 
@@ -282,7 +282,8 @@ class RegistryChapter(ChapterWithApps):
 
     def _require_registry_left_out(self) -> None:
         """Before Docker is restarted, check what 7.4 needs of a registry that `--hosts` keeps from being changed."""
-        if self.mode is Mode.VERIFY or self.members.selected() or self._scope.last or self._is_included:
+        is_left_out = self.members.managed() and not self.members.selected()
+        if self.mode is Mode.VERIFY or not is_left_out or self._scope.last or self._is_included:
             return
 
         def answers() -> CheckOutcome:

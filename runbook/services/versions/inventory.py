@@ -121,6 +121,7 @@ class HostVersions:
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> HostVersions:
         """Read the versions on a host. Raises FactUnknown, but not for failures of rpm or dpkg."""
+        site = site.on(host.name)
         packages = {component: InstalledPackage(package_of(site, component)[0]) for component in PACKAGED.values()}
         units = map(Unit, _UNITS.values())
         host.load([*packages.values(), *docker_packages(), *units, Processes(), Clock(), _CGROUP_V2])
@@ -177,6 +178,10 @@ class Inventory:
             for host in self.site.having(role):
                 if host.name in self.hosts:
                     yield host, role, self.hosts[host.name]
+
+    def desired(self, host: str, component: Component) -> str | None:
+        """Return the version that the parameters give a component on a host; None if they accept any."""
+        return package_of(self.site.on(host), component)[1]
 
     def installed(self, component: Component) -> dict[str, str]:
         """Return the installed version of a component by host, for the hosts that need and have it."""

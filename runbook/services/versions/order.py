@@ -40,10 +40,13 @@ def pending(inventory: Inventory) -> dict[Component, Hop]:
     """Return the hop from the oldest version in effect to that of the parameters, for each component that has one."""
     hops = {}
     for component in dict.fromkeys(PACKAGED.values()):
-        _, desired = package_of(inventory.site, component)
-        current = {version for _, version in _versions(inventory, component) if version not in (desired, UNREADABLE)}
-        if desired is not None and current:
-            hops[component] = Hop(component, min(sorted(current), key=version_numbers), desired)
+        due = [
+            Hop(component, version, desired)
+            for host, version in _versions(inventory, component)
+            if (desired := inventory.desired(host, component)) and version not in (desired, UNREADABLE)
+        ]
+        if due:
+            hops[component] = min(due, key=lambda hop: (version_numbers(hop.current), hop.current))
     return hops
 
 
@@ -60,6 +63,8 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
     for name, version in _versions(inventory, component):
         if version == UNREADABLE:
             yield name, unreadable(component)
+        elif version == inventory.desired(name, component) and not Hop(component, target, version).refusal:
+            continue  # it stays one hop ahead, as in the middle of an upgrade
         elif refusal := Hop(component, version, target).refusal:
             yield name, refusal
     for host, role, versions in inventory.of(component):
@@ -82,13 +87,19 @@ def _slave_program(site: Site, version: str) -> str:
     return site.mesos.model_copy(update={"version": version}).slave_program
 
 
-def _waiting(inventory: Inventory, role: Role, mesos: str) -> Iterator[tuple[str, Refusal]]:
-    """Yield the hosts that must run the version `mesos` before a daemon of `role` takes its turn."""
+def _waiting(inventory: Inventory, role: Role, target: str = "") -> Iterator[tuple[str, Refusal]]:
+    """Yield the hosts that must run Mesos `target`, or else their desired one, before `role` takes its turn."""
     for host, earlier, versions in inventory.of(Component.MESOS):
         version = versions.in_effect(earlier)
+        mesos = target or inventory.site.on(host).mesos.version
         if earlier in _BEFORE.get(role, ()) and version and (not version_numbers(version) or is_older(version, mesos)):
             cause = f"its {earlier} has {version}, and must run Mesos {mesos} first"
-            yield host.name, Refusal(cause, f"apply {_SECTIONS[earlier]} to all its hosts first")
+            hint = f"apply {_SECTIONS[earlier]} to all its hosts first"
+            if host.read_only:
+                hint = "upgrade this read-only host by other means first"
+            elif inventory.desired(host.name, Component.MESOS) != mesos:
+                hint = f"give it that mesos.version in the parameters, and {hint}"
+            yield host.name, Refusal(cause, hint)
 
 
 def _too_old_for_marathon(inventory: Inventory, marathon: str) -> Iterator[tuple[str, Refusal]]:
@@ -122,17 +133,25 @@ class UpgradeOrder:
 
     def before_package(self, host: str) -> Precondition:
         """Return what must hold before the package on `host` is replaced."""
-        return Precondition(f"it is the turn of {host} in the upgrade", self._may_replace)
+        return Precondition(f"it is the turn of {host} in the upgrade", self._on(host)._may_replace)
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return what must hold before `change` of the daemon on `host`. A start activates the installed package."""
-        fits = Precondition(f"the version on {host} fits the cluster", partial(self._may_start, host))
+        fits = Precondition(f"the version on {host} fits the cluster", partial(self._on(host)._may_start, host))
         conditions = []
         if starts(change) and not change.is_rollback:
             conditions.append(fits)
         if self.then:
             conditions.extend(self.then(host, change))
         return conditions
+
+    def _on(self, host: str) -> UpgradeOrder:
+        return replace(self, site=self.site.on(host))
+
+    @property
+    def _is_mixed(self) -> bool:
+        """Whether the parameters give the hosts different versions."""
+        return any(len(self.site.values_in_use(f"{name.lower()}.version")) > 1 for name in ("mesos", self._component))
 
     @property
     def _component(self) -> Component:
@@ -173,7 +192,7 @@ class UpgradeOrder:
             return CheckOutcome(True, "the package is not installed yet")
         if target == UNREADABLE:
             return _outcome(iter([(host, unreadable(self._component))]), "")
-        if target != self._desired and not upgrades and self.role in own.running:
+        if (target != self._desired or self._is_mixed) and not upgrades and self.role in own.running:
             return CheckOutcome(True, f"it keeps {target}")
         return _outcome(self._refusals(inventory, target, upgrades), f"{self._component} {target}")
 
@@ -182,13 +201,17 @@ class UpgradeOrder:
         for name, reason in inventory.silent.items() if upgrades else ():
             hint = "start the host; if it is lost for good, remove it first (change_members)"
             yield name, Refusal(f"its versions cannot be read: {reason}", hint)
+        for host, role, versions in inventory.of(self._component) if upgrades else ():
+            if host.read_only and not versions.in_effect(role):
+                cause = f"it is read-only, and no package shows the version of its {role}"
+                yield host.name, Refusal(cause, f"upgrade this cluster by other means ({GUIDE})")
         for name, refusal in hop_refusals(inventory, self._component, target):
             # In the middle of an upgrade, a host that has not had its turn may start beside those that have.
             if target == self._desired or inventory.hosts[name].installed.get(self._component) != self._desired:
                 yield name, refusal
         if self.role == "marathon":
             yield from _too_old_for_marathon(inventory, target)
-            yield from _waiting(inventory, self.role, self.site.mesos.version) if upgrades else ()
+            yield from _waiting(inventory, self.role) if upgrades else ()
         else:
             yield from _waiting(inventory, self.role, target)
 
@@ -200,15 +223,21 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
     hop is refused, except in verify mode.
     """
     component, site = PACKAGED[role], hosts.site
-    _, desired = package_of(site, component)
-    if desired is None:
+    if not any(site.values_in_use(f"{component.lower()}.version")):
         return Inventory(site, {})
     selected = Inventory.ask(hosts.having(role).selected())
-    if all(versions.installed.get(component) == desired for versions in selected.hosts.values()):
+    targets = {
+        desired
+        for host, versions in selected.hosts.items()
+        if (desired := selected.desired(host, component)) and versions.installed.get(component) != desired
+    }
+    if not targets:
         return selected
     inventory = Inventory.ask(hosts)
     hops = pending(inventory)
-    if component in hops or UNREADABLE in inventory.installed(component).values():
+    if component not in hops and UNREADABLE not in inventory.installed(component).values():
+        return selected
+    for desired in sorted(targets):
         legs = list(route(hops))
         outcome = _outcome(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
         if refusal := unsupported(component, desired):
@@ -224,8 +253,8 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
 def upgrades_daemons(inventory: Inventory, role: Role) -> bool:
     """Return whether a host of `inventory` has another package than the parameters, while daemons of `role` run."""
     component = PACKAGED[role]
-    _, desired = package_of(inventory.site, component)
-    differs = any(version != desired for version in inventory.installed(component).values())
+    installed = inventory.installed(component)
+    differs = any(version != inventory.desired(host, component) for host, version in installed.items())
     return differs and any(role in versions.running for versions in inventory.hosts.values())
 
 
@@ -237,4 +266,6 @@ def awaiting_mesos(hosts: Hosts) -> set[str]:
     if hosts.mode is not Mode.PLAN:
         return set()
     installed = Inventory.ask(hosts).installed(Component.MESOS)
-    return {name for name, version in installed.items() if version not in (hosts.site.mesos.version, UNREADABLE)}
+    return {
+        name for name, version in installed.items() if version not in (hosts.site.on(name).mesos.version, UNREADABLE)
+    }

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts
+from runbook.facts.daemons import DAEMON_PROCESSES, daemon_processes
 from runbook.facts.yum import Offer
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
@@ -37,6 +38,7 @@ class VersionSurvey:
     zookeeper: the version of its jar. newest_docker: what a host without Docker gets if the parameters pin none.
     storage: as `storage_driver` returns it, if Docker is to be replaced.
     unpackaged: the components whose daemon is there without the package. refusals: why one cannot be installed.
+    has_slave: whether a slave runs on a host with only cgroup v2.
     """
 
     versions: HostVersions
@@ -45,10 +47,12 @@ class VersionSurvey:
     storage: tuple[str, str] = ("", "")
     unpackaged: frozenset[Component] = frozenset()
     refusals: Mapping[Component, Refusal] = field(default_factory=dict)
+    has_slave: bool = False
 
     @classmethod
     def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> VersionSurvey:
         """Read a host. It changes nothing but yum's cache. Raises FactUnknown, but not for rpm, yum or Docker."""
+        site = site.on(host)
         versions = HostVersions.read(site, facts)
         zookeeper = zookeeper_jar_version(facts, site.zookeeper.home) if "zookeeper" in host.roles else ""
         unpackaged, refusals = set(), {}
@@ -62,7 +66,8 @@ class VersionSurvey:
                 raise
             except StepFailed as error:
                 refusals[component] = Refusal(error.message, error.hint or "")
-        survey = cls(versions, zookeeper, unpackaged=frozenset(unpackaged), refusals=refusals)
+        has_slave = versions.cgroup_v2 and bool(daemon_processes(facts, *DAEMON_PROCESSES["mesos-slave"]))
+        survey = cls(versions, zookeeper, unpackaged=frozenset(unpackaged), refusals=refusals, has_slave=has_slave)
         if Component.DOCKER not in survey.installs(site, host):
             return survey
         if Component.DOCKER in versions.installed:
@@ -76,6 +81,7 @@ class VersionSurvey:
 
 
 def _differing(site: Site, host: HostParameters, versions: HostVersions) -> Iterator[Component]:
+    site = site.on(host)
     for component in _packaged(host):
         installed, (_, pinned) = versions.installed.get(component), package_of(site, component)
         if installed is None or (installed != UNREADABLE and pinned not in (None, installed)):
@@ -105,6 +111,7 @@ def require_installable(hosts: Hosts) -> None:
 
 def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:
     """Return the version of Mesos that starts tasks with the Docker of a host; nothing if none does."""
+    site = site.on(host)
     starts_tasks = "mesos_slave" in host.roles and "docker" in site.mesos.slave.containerizers.split(",")
     return {Component.MESOS: site.mesos.version} if starts_tasks else {}
 
@@ -122,6 +129,7 @@ def review(
 
     `cluster`: the hops that are `pending` on any host.
     """
+    site = site.on(host)
     own = Inventory(site, {host.name: survey.versions})
     hops, refusals = pending(own), [*_refusals(site, host, survey, own)]
     way = f"route: {'; '.join(route(cluster))}" if hops else ""
@@ -189,7 +197,8 @@ def _refusals(
             driver, d_type = survey.storage
             refusals += filter(None, [lost_storage(hop, driver, is_set=True, d_type=d_type)])
         yield from ((component, refusal) for refusal in refusals)
-    if lacks_cgroups(site, host.roles, versions):
+    is_proved = survey.has_slave and Component.MESOS not in survey.installs(site, host)
+    if lacks_cgroups(site, host.roles, versions) and not is_proved:
         yield Component.MESOS, CGROUP_V2
     others = [pair for pair in _of_images(site, host) if pair[0] is not Component.MARIADB]
     if "zookeeper" in host.roles:
@@ -203,6 +212,7 @@ def _refusals(
 
 def unfit(site: Site, host: HostParameters, component: Component, version: str) -> Refusal | None:
     """Return why a version cannot be used on a host; None if it can."""
+    site = site.on(host)
     others = met_by_docker(site, host) if component is Component.DOCKER else {Component.MESOS: site.mesos.version}
     return unsupported(component, version) or conflict(component, version, others)
 

@@ -118,7 +118,11 @@ class MarathonPackage(Rpm):
             change = replace(change, summary=summary, uploads=())
         hop = Hop(Component.MARATHON, installed_version(host_of(state), self.package), self.version)
         require_hop(hop.component, hop.current, hop.desired)
-        refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.mesos.version}))
+        refuse(
+            conflict(
+                hop.component, hop.desired, {Component.MESOS: self.order.site.on(host_of(state).name).mesos.version}
+            )
+        )
         return gated(change, hop, "the instances restart one at a time, the leader last") if hop.current else change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:

@@ -36,6 +36,7 @@ from runbook.services.zookeeper.running import (
     RunningMember,
     ensemble_of,
     refuse_other_port,
+    refuse_partial_list,
     refuse_split,
     running_members,
 )
@@ -72,6 +73,7 @@ class ZooKeeper(Chapter):
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
         if self.mode is not Mode.VERIFY and not self._is_included:
             running = self._running_members()
+            refuse_partial_list(self.site, running)
             refuse_split(self.site, running)
             refuse_other_port(self.site, running)
 
@@ -88,11 +90,10 @@ class ZooKeeper(Chapter):
     @section("2.2.1", "Ids of the members")
     def identities(self) -> ApplyResult:
         """Write myid to the dataDir of every member. If `artifacts` has Apache's archive, install ZooKeeper first."""
-        installation = install.installation(self.site)
         return self._members.apply(
-            lambda host: (*installation, *identity(self.site, host)),
+            lambda host: (*install.installation(self.site.on(host)), *identity(self.site, host)),
             name="myid",
-            deadline=UPLOAD_DEADLINE if installation else DEADLINE,
+            deadline=UPLOAD_DEADLINE if install.is_declared(self.site) else DEADLINE,
         )
 
     @section("2.2.2", "List of members")
@@ -120,13 +121,13 @@ class ZooKeeper(Chapter):
 
     def _foreign(self) -> list[Finding]:
         findings, hosts = [], {host.name: host for host in self.site.hosts}
-        for host, member in self._running_members().items():
+        for host, member in running_members(self.site, self._members.managed()).items():
             allowed = (*self.site.zookeeper.allowed_settings, *self.site.declared(hosts[host], "zookeeper"))
             if member.problem:
                 findings.append(_unread(host, member.problem))
             for key, value in foreign_settings(member.config, allowed, server_lines(self.site)).items():
                 hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart {KEEP_QUORUM}"
-                evidence = f"{zoo_cfg_path(self.site)}: {mask(f'{key}={value}')}"
+                evidence = f"{zoo_cfg_path(self.site.on(host))}: {mask(f'{key}={value}')}"
                 findings.append(Finding(host, "foreign setting", evidence, hint))
             for key, value in foreign_properties(member.command, allowed).items():
                 hint = (
@@ -136,7 +137,7 @@ class ZooKeeper(Chapter):
                 name = key if key.startswith("jute.") else f"zookeeper.{key}"
                 evidence = f"process {member.pid} runs with {mask(f'{name}={value}')}"
                 findings.append(Finding(host, "foreign Java property", evidence, hint))
-        for host, of_files in self._members.examine(self._foreign_files).items():
+        for host, of_files in self._members.managed().examine(self._foreign_files).items():
             if not isinstance(of_files, Unknown):
                 findings += of_files
             elif isinstance(of_files.error, FactUnknown) and _unread(host, str(of_files)) not in findings:
@@ -168,11 +169,12 @@ class ZooKeeper(Chapter):
                 member = running_members(self.site, self._members.only(host.name)).get(host.name)
             if member is not None and member.problem:  # its process could not be compared with its files
                 return [RefusedSettings("zookeeper", member.problem, "repair that on the host, then run this again")]
-            declared = DeclaredKeys(self.site, self.site.declared(host, "zookeeper"))
+            site = self.site.on(host)
+            declared = DeclaredKeys(site, self.site.declared(host, "zookeeper"))
             if self.mode is Mode.APPLY and member is not None and declared.changed(member.config):
                 planned = settings(self.site, host)
             differences = member.settings(self.site, host) if member else None
-            return [*planned, *with_unit(self.site, service(self.site, differences, hosts=self._members))]
+            return [*planned, *with_unit(site, service(site, differences, hosts=self._members))]
 
         if self.mode is Mode.PLAN:
             self._show_data_left_out(running)
@@ -271,13 +273,17 @@ class ZooKeeper(Chapter):
     @section("1.2 logs", "Last lines of each log")
     def logs(self, lines: int = _LINES) -> Table:
         """Return the newest log of each member, and its last lines."""
-        directory = self.site.zookeeper.log_dir
+        newest = self._members.examine(lambda host: _newest_log(host, self.site.on(host.name).zookeeper.log_dir, lines))
         rows = []
-        for host, log in self._members.examine(lambda host: _newest_log(host, directory, lines)).items():
+        for host, log in newest.items():
             rows.append((host, "", "", str(log)) if isinstance(log, Unknown) else (host, *log))
         frame = pd.DataFrame(rows, columns=["host", "log", "bytes", "last lines"])
         frame["bytes"] = whole_numbers(frame["bytes"])
-        return Table(frame, f"the newest log in {directory}", logs=("last lines",))
+        return Table(
+            frame,
+            f"the newest log in {' or '.join(self.site.values_in_use('zookeeper.log_dir'))}",
+            logs=("last lines",),
+        )
 
     @section("1.3", "Why ZooKeeper does not start")
     def diagnose(self) -> Findings:

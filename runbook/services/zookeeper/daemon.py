@@ -142,6 +142,8 @@ class ManagedMember(MemberService):
                 "stop it, and would start a second one",
                 f"correct zookeeper.pid_dir; or, if the file was lost: echo {pid} > {quote(self.pid_file)}",
             )
+        if member.site.zookeeper != self.site.zookeeper:
+            raise StepFailed("the step ignores the overrides of this host", "build it from `site.on(host)`")
         if member.process is None and (found := daemon_containers(self.site, member.host, ["zookeeper"])):
             raise StepFailed(f"{found['zookeeper']}: the runbook neither stops it nor starts a second one", BY_HAND)
         differences = dict(super().compare(state, pending))

@@ -116,6 +116,7 @@ class MemberFiles:
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> MemberFiles:
         """Begin to read the files on a host."""
+        site = site.on(host.name)
         paths = (started_with(), *_settings(site), *_scripts(site))
         listings = map(DirectoryEntries, (site.zookeeper.conf_dir, _DROP_INS))
         host.load([*HostMember.needed_facts(site), *map(FileText, paths), *listings])

@@ -13,7 +13,13 @@ from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs
 from runbook.services.zookeeper.config import member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data
-from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split, running_members
+from runbook.services.zookeeper.running import (
+    RunningMember,
+    ensemble_of,
+    refuse_partial_list,
+    refuse_split,
+    running_members,
+)
 from runbook.site import HostParameters, Site
 from runbook.steps.services import pending_paths
 
@@ -59,7 +65,7 @@ class MemberGuard:
 
         `pending` holds the files that are written before the start.
         """
-        site, running = self.site, self._running()
+        site, running = self.site.on(host), self._running()
         member = self._members.get(host)
         if member is None:
             return CheckOutcome(False, f"{host} does not have the role zookeeper", final=True)
@@ -78,6 +84,7 @@ class MemberGuard:
         if missing:
             return CheckOutcome(False, "; ".join(missing), hint="apply sections 2.2.1 and 2.2.2 first", final=True)
         try:
+            refuse_partial_list(site, running)
             refuse_split(site, running, self.former)
         except StepFailed as error:
             return CheckOutcome(False, error.message, hint=error.hint, final=True)

@@ -237,6 +237,9 @@ class HostMember:
     site: Site = field(repr=False)
     host: HostFacts = field(repr=False)
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "site", self.site.on(self.host.name))
+
     @staticmethod
     def needed_facts(site: Site) -> Sequence[AnyFact]:
         """Return the facts with which the reading begins."""

@@ -11,6 +11,7 @@ from runbook.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, PathStatus, text_of
+from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.loaded_file import backup_at
 from runbook.services.common.precautions import KEEP_QUORUM
@@ -19,6 +20,7 @@ from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
     ZooCfg,
     could_split,
+    member_differences,
     myid_path,
     running_differences,
     server_lines,
@@ -63,6 +65,7 @@ class RunningMember:
     @classmethod
     def read(cls, site: Site, host: HostFacts) -> RunningMember:
         """Read the member of a host. Raises FactUnknown."""
+        site = site.on(host.name)
         epoch, watched = f"{site.zookeeper.data_dir}/version-2/currentEpoch", (zoo_cfg_path(site), myid_path(site))
         host.load([*HostMember.needed_facts(site), FileText(epoch), *file_times(watched)])
         member = HostMember(site, host)
@@ -168,7 +171,7 @@ def ensemble_of(site: Site, running: Mapping[str, RunningMember]) -> Ensemble:
             data=_data_of(member, shown),
         )
 
-    election = site.zookeeper.init_limit * site.zookeeper.tick_time / 1000
+    election = max(site.values_in_use("zookeeper.init_limit")) * max(site.values_in_use("zookeeper.tick_time")) / 1000
     asked = poll(lambda: Ensemble.ask(site), until=lambda ensemble: not ensemble.may_be_electing, seconds=election)
     return Ensemble(tuple(map(completed, asked.members)), grouped)
 
@@ -187,6 +190,27 @@ def refuse_other_port(site: Site, running: Mapping[str, RunningMember]) -> None:
         f"ZooKeeper runs with clientPort {current}, expected {desired}: the runbook cannot move a running ensemble",
         f"set zookeeper.client_port to {current}; or change zoo.cfg and restart the members by hand: {KEEP_QUORUM}",
     )
+
+
+def refuse_partial_list(site: Site, running: Mapping[str, RunningMember]) -> None:
+    """Raise StepFailed if some members would get a list of members that a read-only member does not have.
+
+    A read-only member that could not be read counts as having the list with which most of the others run.
+    """
+    read_only = [host.name for host in site.having("zookeeper") if host.read_only]
+    if not read_only:
+        return
+    desired, port = server_lines(site), site.zookeeper.client_port
+    differs = {
+        host: bool(member_differences(member.in_force.servers, desired, port, member.config.machine))
+        for host, member in running.items()
+        if member.in_force.servers
+    }
+    others = [is_other for host, is_other in differs.items() if host not in read_only]
+    behind = [host for host in read_only if differs.get(host, 2 * sum(others) > len(others))]
+    if any(others) and behind:
+        message = f"the lines server.N must change on all members, but `read_only` is set for {', '.join(behind)}"
+        raise StepFailed(message, READ_ONLY_HINT)
 
 
 def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostParameters | None = None) -> None:

@@ -91,6 +91,7 @@ def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
 
     The document writes it to a directory that ZooKeeper does not read.
     """
+    site = site.on(host)
     return (MyId(myid_path(site), f"{host.myid}\n", is_optional=len(site.having("zookeeper")) == 1),)
 
 
@@ -346,6 +347,7 @@ def settings(
     `peerType` and the `settings` of one member need `host`. `former` is a member that has left.
     `defers`: as in `Settings`.
     """
+    site = site.on(host) if host else site
     zookeeper = site.zookeeper
     values = {
         "tickTime": zookeeper.tick_time,
@@ -394,7 +396,7 @@ def service(
 
     The step refuses to start a member without its id and the member list, and to start or stop one if that could cost
     the quorum or data (`MemberGuard`). `hosts`: open connections to the members, for these checks. `former`: a member
-    that was just removed from `site` and will never run again.
+    that was just removed from `site` and will never run again. For a host with `overrides`, pass `site.on(host)`.
     """
     script = f"{site.zookeeper.home}/bin/zkServer.sh"
     return ManagedMember(

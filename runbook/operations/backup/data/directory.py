@@ -210,8 +210,8 @@ def objection_to(site: Site, path: str) -> str | None:
         check_path(path)
     except ValueError:
         return "it is not a plain path"
-    mesos, zookeeper = site.mesos, site.zookeeper
-    cluster = (mesos.master.work_dir, mesos.slave.work_dir, zookeeper.data_dir, zookeeper.home, state_path())
+    names = ("mesos.master.work_dir", "mesos.slave.work_dir", "zookeeper.data_dir", "zookeeper.home")
+    cluster = (*(directory for name in names for directory in site.values_in_use(name)), state_path())
     reserved = [*_SYSTEM, *cluster]
     if site.mysql.volume and site.mysql.image in site.images:
         reserved.append(site.mysql.volume)

@@ -117,6 +117,7 @@ class HostSoftware:
     @classmethod
     def read(cls, site: Site, host: HostParameters, facts: HostFacts) -> HostSoftware:
         """Read a host. Raises StepFailed if rpm or the file system fails; for Docker see `failure`."""
+        site = site.on(host)
         has_rpm = package_manager(facts) == "rpm"
         software = _of_rpm(site, host, facts) if has_rpm else _without_rpm(site, host, facts)
         if "zookeeper" in host.roles and not in_container(facts, "zookeeper"):
@@ -205,6 +206,7 @@ def _with_zookeeper(software: HostSoftware, facts: HostFacts, home: str, has_rpm
 
 def packages_of(site: Site, host: HostParameters) -> list[str]:
     """Return the names of the packages that the roles of a host install."""
+    site = site.on(host)
     return sorted({site.value(parameter) for role in host.roles if (parameter := ROLES[role].package)})
 
 

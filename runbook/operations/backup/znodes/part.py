@@ -119,8 +119,8 @@ class MarathonZnodes(RestorablePart):
         raise BackupError(f"no consistent copy in {ATTEMPTS} attempts: {reason}", hint)
 
     def _no_deployment(self) -> CheckOutcome:
-        port = self.site.marathon.api_port
-        if all(listening(host.address, port) is Presence.ABSENT for host in self.site.having("marathon")):
+        ports = {host.address: self.site.on(host).marathon.api_port for host in self.site.having("marathon")}
+        if all(listening(address, port) is Presence.ABSENT for address, port in ports.items()):
             return CheckOutcome(True, "Marathon is stopped")
         with Marathon.of(self.site) as marathon:
             deployments = marathon.deployments()
@@ -334,7 +334,7 @@ class MarathonZnodes(RestorablePart):
     def _block(self, hosts: Hosts) -> None:
         """Keep all instances from starting. If that fails while the state is whole, take it back."""
         try:
-            hosts.apply([BlockStartForRestore()], name="block the start of Marathon")
+            hosts.despite_read_only().apply([BlockStartForRestore()], name="block the start of Marathon")
             require([self._stopped()])  # one may have started just before
         except (ApplyFailed, CheckFailed):
             if state_is_whole(self.site).holds:
@@ -343,7 +343,7 @@ class MarathonZnodes(RestorablePart):
 
 
 def _allow(hosts: Hosts) -> None:
-    hosts.apply([AllowStartAfterRestore()], name="allow the start of Marathon")
+    hosts.despite_read_only().apply([AllowStartAfterRestore()], name="allow the start of Marathon")
 
 
 def _is_restored(backup: Backup, current: StateSummary | None) -> bool:

@@ -107,7 +107,7 @@ def _java(program: str, member: ProcessDetails) -> str:
 def _script(hosts: Hosts, host: HostParameters, port: int) -> str:
     facts = hosts.reading(host.name)
     if members := HostMember(hosts.site, facts).candidates:
-        return server_script(hosts.site, members[0], port)
+        return server_script(hosts.site.on(host), members[0], port)
     container = daemon_containers(hosts.site, facts, ["zookeeper"]).get("zookeeper")
     if container is None:
         raise StepFailed(f"{host.name}: its member of ZooKeeper does not run", "start it (section 1.2)")

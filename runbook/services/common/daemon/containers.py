@@ -39,7 +39,7 @@ _IMAGES: Mapping[Role, str] = {
 """Matches the name of each daemon's image or container."""
 
 BY_HAND = "change it with the tool that runs the container, one host at a time"
-_LEAVE_OUT = f"{BY_HAND}; for the other daemons, leave this one out with --chapters or --hosts"
+_LEAVE_OUT = f"{BY_HAND}; give the host `read_only: true`, or leave this daemon out with --chapters or --hosts"
 
 _UNITS, _JOBS, _RC_LOCAL = FileTree("/etc/systemd/system"), FileTree("/etc/init"), FileText("/etc/rc.local")
 _SYSTEM_PATH = re.compile(r"/(sys|proc|dev|run|var/run|cgroup)(/.*)?")
@@ -180,6 +180,7 @@ def _serves(site: Site, host: HostFacts, container: DaemonContainer) -> bool:
 
 
 def _is_installed(site: Site, host: HostFacts, role: Role) -> bool:
+    site = site.on(host.name)
     if role == "zookeeper" and host.value(PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")) is not None:
         return True
     unit = host.value(Unit(PROGRAMS[role]))

@@ -47,14 +47,14 @@ class Protection:
     def of_mesos(cls, site: Site) -> Protection:
         """Return the protection of the masters and slaves of a site. Raises SecretError."""
         mesos = site.mesos
-        masters = (f"{host.address}:{mesos.master.port}" for host in site.having("mesos_master"))
+        masters = (f"{host.address}:{site.on(host).mesos.master.port}" for host in site.having("mesos_master"))
         return cls._of(mesos.https, mesos.ca, mesos.credentials, masters)
 
     @classmethod
     def of_marathon(cls, site: Site) -> Protection:
         """Return the protection of the Marathon of a site. Raises SecretError."""
         marathon = site.marathon
-        instances = (f"{host.address}:{marathon.api_port}" for host in site.having("marathon"))
+        instances = (f"{host.address}:{site.on(host).marathon.api_port}" for host in site.having("marathon"))
         return cls._of(marathon.https_port is not None, marathon.ca, marathon.credentials, instances)
 
     @classmethod

@@ -57,7 +57,8 @@ class HostDaemon:
 
     @property
     def site(self) -> Site:
-        return self.cluster.site
+        """The parameters as its host has them."""
+        return self.cluster.site.on(self.host.name)
 
     @property
     def program(self) -> str:

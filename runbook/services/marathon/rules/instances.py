@@ -155,6 +155,7 @@ def flags_of_instance(cluster: ClusterReading, host: HostFacts) -> Iterator[Find
 @host_rule(Area.MARATHON, "stalled standbys", STALLED, WILL_STALL)
 def stalled(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find an instance of 1.1 that ignores the election since its session with ZooKeeper expired."""
-    if version_numbers(cluster.site.marathon.version) < (1, 2) and has_stalled(host, lambda: joined(cluster)):
+    version = version_numbers(cluster.site.on(host.name).marathon.version)
+    if version < (1, 2) and has_stalled(host, lambda: joined(cluster)):
         cause = WILL_STALL if leaders(cluster) else STALLED
         yield cause.finding(host.name, "its log shows that it was defeated, and joined without offering leadership")

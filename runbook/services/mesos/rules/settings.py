@@ -71,7 +71,7 @@ def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     flags = Flags.read(flag_source(SLAVE, site), host)
     yield from other_znode(cluster, host, flags, "master", site.mesos_zk, chapter=3)
     yield from foreign_ip(cluster, host, flags, "ip", chapter=3)
-    needs_docker = "docker" in site.host(host.name).roles and runs_docker(site.mesos.slave.containerizers)
+    needs_docker = "docker" in site.host(host.name).roles and runs_docker(site.on(host.name).mesos.slave.containerizers)
     if not needs_docker or not flags.running or runs_docker(flags.value("containerizers")):
         return
     if host.value(PathStatus("/var/run/docker.sock")):  # chapter 3 leaves it out until chapter 5 has run

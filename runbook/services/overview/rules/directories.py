@@ -47,6 +47,7 @@ SYSTEM = Content("the system", "remove only files that you know")
 
 def written_directories(site: Site, host: HostFacts) -> dict[str, Content]:
     """Return the directories in use, by path. Where a daemon's own settings are unknown, the parameters stand in."""
+    site = site.on(host.name)
     roles = site.host(host.name).roles
     paths = dict.fromkeys(("/", "/tmp", "/run"), SYSTEM) | {SYSTEM_LOGS: LOGS, site.syslog.log_dir: LOGS}
     if "docker" in roles:

@@ -74,7 +74,7 @@ def quorum(cluster: ClusterReading) -> Iterator[Finding]:
         yield NO_QUORUM.finding("", evidence, involves=[member.host for member in asked.members])
         return
     for member in silent:
-        yield NOT_SERVING.finding(member.host, member.problem, logs=cluster.site.zookeeper.log_dir)
+        yield NOT_SERVING.finding(member.host, member.problem, logs=cluster.site.on(member.host).zookeeper.log_dir)
     if len(asked.leaders) > 1:
         names = [member.host for member in asked.leaders]
         yield SEVERAL_LEADERS.finding("", f"{' and '.join(names)} lead", involves=names)
