@@ -92,7 +92,7 @@ def _calls(
 
         def steps(host: HostParameters) -> Sequence[Step]:
             settings = running[host.name].settings(site, host) if host.name in running else None
-            return zookeeper.with_unit(site, zookeeper.service(site, settings, hosts=ensemble))
+            return zookeeper.with_unit(site.on(host), zookeeper.service(site.on(host), settings, hosts=ensemble))
 
         return ensemble.apply(steps)
 
@@ -102,7 +102,7 @@ def _calls(
         is_missing = current.pid is not None and not current.problem and not is_set_up
         if is_missing and hosts.reading(host.name).as_found.accepts(TRUST, trust.absence(site)):
             return ()
-        return registry.trust_steps(site, current, Mode.VERIFY) if is_insecure else ()  # TLS needs the CA's file
+        return registry.trust_steps(site.on(host), current, Mode.VERIFY) if is_insecure else ()  # TLS needs the CA
 
     def log_files() -> ApplyResult:
         logging = hosts.only(*compared(*syslog.ROLES))
@@ -118,16 +118,16 @@ def _calls(
     yield "2.2.2", on("zookeeper", lambda host: zookeeper.settings(site, host))
     if compared("zookeeper"):
         yield "1.2", members
-    yield "2.1", on("mesos_master", mesos.install(site))
+    yield "2.1", on("mesos_master", lambda host: mesos.install(site.on(host)))
     for section, names in mesos.SECTIONS.items():
         yield section, daemons("mesos_master", partial(mesos.master_settings, site, names=names))
     yield "2.2.6", daemons("mesos_master", partial(mesos.master_start, site))
     yield "2.2.7", log_files
-    yield "3.1", on("mesos_slave", mesos.install(site))
+    yield "3.1", on("mesos_slave", lambda host: mesos.install(site.on(host)))
     if compared("mesos_slave"):
         yield "3.2", lambda: slaves.roll_out(site, having("mesos_slave"))
     if compared("marathon"):
-        yield "4.1", on("marathon", [marathon.install(site, needs_file=False)])
+        yield "4.1", on("marathon", lambda host: [marathon.install(site.on(host), needs_file=False)])
         yield "4.2", daemons("marathon", partial(marathon.start_steps, site))
     yield "5.1", on("docker", lambda host: [docker.install(site, host), *docker.configured_service(site, host)])
     if site.mysql.image in site.images and compared("mesos_slave"):

@@ -68,6 +68,7 @@ def _slave(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         "containerizers": flag("containerizers", "mesos"),
         "executor_registration_timeout": flag("executor_registration_timeout", "1mins"),
         **_resources(draft, slaves),
+        "allow_cgroup_v2": any(host.cgroup_v2 and host.runs("mesos_slave") for host in draft.having().values()),
         "allowed_drop_ins": draft.drop_ins(SLAVE),
     }
 

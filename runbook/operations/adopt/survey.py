@@ -41,6 +41,7 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.overview.leftovers import rsyslog_rules
 from runbook.services.versions.docker_package import installed_docker
+from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.zookeeper.config import ServerLine
 from runbook.site import Role, Site
 from runbook.steps.installing import from_packages
@@ -175,7 +176,7 @@ class HostSurvey:
     and version of Docker's package. packaging: as in `mesos.packaging`. zk: the first line of /etc/mesos/zk.
     rpms: SHA-256, package, version-release and path of each RPM file. rules: rsyslog's files for Mesos, by path.
     ports: its listening TCP ports; None if they are unknown. unread: the cause for each part that could not be read.
-    down: the name of each container in which the daemon of a role is down.
+    down: the name of each container in which the daemon of a role is down. cgroup_v2: it has only cgroup v2.
     """
 
     login: str
@@ -194,6 +195,7 @@ class HostSurvey:
     ports: frozenset[int] | None = frozenset()
     unread: Mapping[str, str] = field(default_factory=dict)
     down: Mapping[Role, str] = field(default_factory=dict)
+    cgroup_v2: bool = False
 
     @classmethod
     def read(cls, site: Site, login: str, host: HostFacts) -> HostSurvey:
@@ -243,6 +245,7 @@ class HostSurvey:
             platform=platform,
             ports=_ports(host),
             unread=unread,
+            cgroup_v2=part("system", has_cgroup_v2, False),
         )
         resolved = part("name and addresses", partial(MachineReport.read, names=survey.names), survey.machine)
         is_known = not (survey.containers.problem or survey.problems)

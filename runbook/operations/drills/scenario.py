@@ -78,7 +78,8 @@ class ClusterSnapshot:
     @classmethod
     def ask(cls, site: Site) -> ClusterSnapshot:
         """Ask the running daemons, because their time-outs are not in the parameters. Raises ServiceError."""
-        registrations, tick = Registrations.ask(site), max(site.values_in_use("zookeeper.tick_time")) / 1000
+        registrations = Registrations.ask(site)
+        tick: float = max(site.values_in_use("zookeeper.tick_time")) / 1000
         zookeeper = next((member.host for member in Ensemble.ask(site).leaders), None)
         master, marathon = MasterEnsemble.ask(site).leader, Instances.ask(site).leader
         if not (zookeeper and master and marathon and registrations.cluster):

@@ -218,7 +218,8 @@ class EnsembleOperation(Operation):
         return self._transition.with_role("zookeeper", members)
 
     def _running_members(self, hosts: Members) -> dict[str, RunningMember]:
-        return self.on(hosts).examine_checked(lambda host: RunningMember.read(self.site, host))
+        site = self._transition.overlap("zookeeper")
+        return self.on(hosts).examine_checked(lambda host: RunningMember.read(site, host))
 
 
 def require_reconfig(members: Mapping[str, RunningMember]) -> None:

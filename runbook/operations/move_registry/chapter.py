@@ -100,6 +100,10 @@ class MoveRegistry(Operation):
         for site in (self.site, self._previous):
             site.check_secrets({RegistryChapter.number})
 
+    def examine_site(self) -> None:
+        engines = {host.name for site in (self.site, self._previous) for host in site.having("docker")}
+        self.hosts().only(*engines.difference(self._lost.names)).require_managed("change Docker and the registry on")
+
     @section("1", "Run the new registry")
     def run(self) -> Table:
         """Make Docker trust the new address, and run the registry on its new host, as chapter 7 does.

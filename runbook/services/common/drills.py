@@ -59,6 +59,8 @@ class RememberedDrill:
             return f"{NOT_SELECTED}: the drill needs all hosts"
         if self.again:
             return ""
+        if self.hosts and not self.hosts.managed():
+            return "not run without --active-checks: only read-only hosts could note that the drill has passed"
         if note := self._note:
             result = "passed" if note.passed else f"had no result ({note.obstacle})"
             return f"not repeated without --active-checks: with these parameters the drill {result} in {note.record}"
@@ -88,18 +90,18 @@ class RememberedDrill:
 
     def _forget(self) -> None:
         self._begin_change()
-        self.hosts.run_checked(f"rm -f {quote(self._path)}")
+        self.hosts.managed().run_checked(f"rm -f {quote(self._path)}")
 
     def _write(self, note: DrillNote) -> None:
         content = heredoc(note.model_dump_json().encode())
         script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
         self._begin_change()
-        for host, output in self.hosts.run(script).items():
+        for host, output in self.hosts.managed().run(script).items():
             if not output.ok:
                 emit(event="note", text=f"{host}: could not note the drill, so it may run again: {output.failure()}")
 
     def _begin_change(self) -> None:
-        for host in self.hosts:
+        for host in self.hosts.managed():
             begin_change(host.name, f"note of the drill '{self.claim}'")
 
     @property
@@ -110,7 +112,7 @@ class RememberedDrill:
 
     @cached_property
     def _texts(self) -> dict[str, str | Unknown | None]:
-        return self.hosts.examine(lambda host: text_of(host, self._path))
+        return self.hosts.managed().examine(lambda host: text_of(host, self._path))
 
     @property
     def _path(self) -> str:

@@ -187,6 +187,8 @@ class RegistryChapter(ChapterWithApps):
         """
         self._surveyed = None
         hosts, claim = self.hosts(), "an image can be pushed and pulled back"
+        if not self.members.managed():
+            return self.check(claim, lambda: CheckOutcome.not_applicable("the drill would change a read-only host"))
         drill = RememberedDrill(self.members, claim, self._drilled_parameters(), again or self.repeats_drills)
         if off := why_off(self.site, drill.again):
             return self.check(claim, lambda: CheckOutcome.not_applicable(off))

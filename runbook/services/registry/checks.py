@@ -375,7 +375,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     rows.append(_disk_row(hosts, disk))
     if disk.evaluated and not disk.holds:  # the pulls prove a storage that is not a directory
         raise _RoundTripFailed(disk.text, disk.hint)
-    others = [other.name for other in trust.clients(hosts) if other.name != host]
+    others = [other.name for other in trust.clients(hosts).managed() if other.name != host]
     if not others:
         rows.append(("pull elsewhere", "", "– no other Docker host"))
         return digest

@@ -334,6 +334,8 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
             raise StepFailed(garbage.refused, garbage.hint)
         if client.mode is Mode.VERIFY:
             return Garbage(garbage.host)  # garbage is not drift
+        if garbage.digests:
+            client.having("registry").require_managed("recreate the registry's container on")
         if garbage.digests and client.mode is Mode.APPLY:
             require_desired_container(client.having("registry"))
         return garbage

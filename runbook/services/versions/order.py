@@ -63,8 +63,8 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
     for name, version in _versions(inventory, component):
         if version == UNREADABLE:
             yield name, unreadable(component)
-        elif version == inventory.desired(name, component) and not Hop(component, target, version).refusal:
-            continue  # it stays one hop ahead, as in the middle of an upgrade
+        elif version == inventory.desired(name, component) and _may_differ(component, version, target):
+            continue
         elif refusal := Hop(component, version, target).refusal:
             yield name, refusal
     for host, role, versions in inventory.of(component):
@@ -81,6 +81,11 @@ def hop_refusals(inventory: Inventory, component: Component, target: str) -> Ite
             if old != new:
                 cause = f"the slave of Mesos {target} reads /etc/{new}, and would lose the flags in /etc/{old}"
                 yield host.name, Refusal(cause, f"keep the kind of package, or make this hop by hand ({GUIDE})")
+
+
+def _may_differ(component: Component, kept: str, target: str) -> bool:
+    """Return whether a host may keep its version beside others with `target`, as in the middle of an upgrade."""
+    return component is Component.DOCKER or Hop(component, target, kept).refusal is None  # engines are independent
 
 
 def _slave_program(site: Site, version: str) -> str:
@@ -234,20 +239,22 @@ def review_route(hosts: Hosts, role: Role) -> Inventory:
     if not targets:
         return selected
     inventory = Inventory.ask(hosts)
-    hops = pending(inventory)
-    if component not in hops and UNREADABLE not in inventory.installed(component).values():
-        return selected
-    for desired in sorted(targets):
-        legs = list(route(hops))
-        outcome = _outcome(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
-        if refusal := unsupported(component, desired):
-            outcome = CheckOutcome(False, refusal.cause, hint=refusal.hint, final=True)
-        outcome = replace(outcome, table=pd.DataFrame({"route": legs}))
-        claim = f"{component} can go to {desired} in one hop"
-        check(claim, lambda: outcome, mode=hosts.mode, deadline=0)
-        if hosts.mode is Mode.PLAN and not outcome.holds:  # unlike most checks, no apply makes this one hold
-            raise unmet(claim, outcome)
+    if component in pending(inventory) or UNREADABLE in inventory.installed(component).values():
+        for desired in sorted(targets):
+            _check_hop(inventory, component, desired, hosts.mode)
     return selected
+
+
+def _check_hop(inventory: Inventory, component: Component, desired: str, mode: Mode) -> None:
+    legs = list(route(pending(inventory)))
+    outcome = _outcome(hop_refusals(inventory, component, desired), f"route: {'; '.join(legs)}")
+    if refusal := unsupported(component, desired):
+        outcome = CheckOutcome(False, refusal.cause, hint=refusal.hint, final=True)
+    outcome = replace(outcome, table=pd.DataFrame({"route": legs}))
+    claim = f"{component} can go to {desired} in one hop"
+    check(claim, lambda: outcome, mode=mode, deadline=0)
+    if mode is Mode.PLAN and not outcome.holds:  # unlike most checks, no apply makes this one hold
+        raise unmet(claim, outcome)
 
 
 def upgrades_daemons(inventory: Inventory, role: Role) -> bool:

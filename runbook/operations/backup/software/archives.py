@@ -55,7 +55,7 @@ def zookeeper_scripts(site: Site) -> tuple[str, str]:
 
 def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> None:
     """Add the directory of ZooKeeper on a host. Raises RunbookError."""
-    digest, archive = zookeeper_scripts(hosts.site)
+    digest, archive = zookeeper_scripts(hosts.site.on(host))
     identity = hosts.only(host).run_checked(digest)[host][:64]
     if not harvest.reuse(zookeeper_file(version), identity):
         stream = read_stream(hosts.session(host), archive, "ZooKeeper's directory")
