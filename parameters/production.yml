@@ -29,6 +29,8 @@ hosts:
     roles: [zookeeper, mesos_master, mesos_slave, marathon, docker, registry, registry_web]
     # Optional for each host; these are the defaults.
     ssh: {} # overrides of the site's `ssh:`
+    read_only: false # true: plan, apply and verify leave this host out; quorums still count it
+    overrides: {} # parameters that have another value on this host, such as {mesos.slave.work_dir: /data/mesos}
     myid: 1 # (2.2.1) default: the position among the zookeeper hosts, from 1
     observer: false # true: a ZooKeeper member without a vote, which serves clients and does not count for the majority
     slave: # the resources of this slave, if they differ from mesos.slave

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -24,6 +25,7 @@ from runbook.operations.adopt.protection import missing_secrets
 from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
+from runbook.services.overview.host_report import has_loopback_as_found
 from runbook.site import ROLES, Role, Site
 from runbook.site.as_found import FLAG_PARAMETERS
 
@@ -140,6 +142,7 @@ def _compared(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iter
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = replace(hosts, as_found=readings).only(*draft.having())
         yield from differences(site, answering, skipped)
+        answering.managed().examine(has_loopback_as_found)  # no step reads this, but chapter 0 does
         yield from mistakes(draft)
         yield from left_behind(site, answering)
 
@@ -159,6 +162,8 @@ def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
                 raise RunbookError(message, "write the parameters by hand: `runbook init` has an example") from error
             for problem in removed:
                 evidence = f"{problem.field}: {problem.message}"
+                if own := re.match(r"hosts\[(\d+)\]\.overrides\.(zookeeper\..*|\w+\.version)", problem.field):
+                    draft.mark_read_only(draft.hosts[int(own[1])].name, f"{own[2]}: {problem.message}")
                 if not any(
                     name.removeprefix("mesos.") in problem.field for name in FLAG_PARAMETERS
                 ):  # `as_found` gets these

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 
 import pandas as pd
 
-from runbook.remote.checks import Precondition
+from runbook.facts.files import PathStatus
+from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
@@ -19,7 +20,8 @@ from runbook.services.mysql import logins
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.places import DataPlace, DataPlaces
 from runbook.services.mysql.prerequisites import PATIENCE, Prerequisites
-from runbook.services.mysql.steps import data_host
+from runbook.services.mysql.steps import data_host, secrets_directory
+from runbook.site.mysql_additions import password_variables
 
 
 @dataclass(frozen=True)
@@ -45,7 +47,18 @@ class DeployedMySql(DeployedApp):
         claim = f"nothing keeps MySQL from starting on {data_host(self.site).name}"
         hostname = "" if self.site.mysql.definition else tied_to(self.app)  # a definition may name another slave
         met = Precondition(claim, lambda: Prerequisites.ask(self.hosts, hostname).outcome(), PATIENCE)
-        return met, logins.precondition(self.site), *super().preconditions(client, change)
+        conditions = [met, logins.precondition(self.site), *super().preconditions(client, change)]
+        if data_host(self.site).read_only and self.site.improvements.mysql_password_files:
+            conditions.append(Precondition("the read-only host has MySQL's password files", self._has_passwords, 0))
+        return conditions
+
+    def _has_passwords(self) -> CheckOutcome:
+        host, directory = self.hosts.reading(data_host(self.site).name), secrets_directory(self.site)
+        for name in password_variables(self.site.mysql):
+            if host.value(PathStatus(f"{directory}/{name}")) is None:
+                hint = "set improvements.mysql_password_files to false, or remove `read_only` of the host"
+                return CheckOutcome(False, f"{host.name}: {directory}/{name} is missing", hint=hint, final=True)
+        return CheckOutcome(True, f"they are in {directory}")
 
     def _creation(self, change: Change) -> Change:
         if self.site.mysql.volume is None:

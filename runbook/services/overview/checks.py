@@ -47,6 +47,7 @@ from runbook.services.overview.host_report import (
     TOOLS,
     HostReport,
     docker_rivals,
+    has_loopback_as_found,
     has_zookeeper,
     required_space,
 )
@@ -455,7 +456,9 @@ def _address(report: HostReport, listed: HostParameters) -> Finding:
             "they report the same host keys, machine id and interfaces"
         )
         return report.problem(f"same as {listed.name}", evidence, "list the machine once, with the roles of both")
-    return _loopback(report, *loopback[-1]) if loopback else report.ok(address)
+    if loopback and not has_loopback_as_found(report.facts):
+        return _loopback(report, *loopback[-1])
+    return report.ok(address)
 
 
 def _not_on_interface(report: HostReport) -> Finding:

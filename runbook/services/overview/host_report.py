@@ -13,7 +13,16 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, PathStatus
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.packages import InstalledPackage
-from runbook.facts.system import NAME_FACTS, OS_RELEASE, Capacity, Platform, ProgramPath, ReaderId
+from runbook.facts.system import (
+    HOSTS_FILE,
+    NAME_FACTS,
+    OS_RELEASE,
+    Capacity,
+    Platform,
+    ProgramPath,
+    ReaderId,
+    loopback_names,
+)
 from runbook.facts.units import SystemState, Unit
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts, Output
@@ -141,6 +150,12 @@ def required_space(site: Site, host: HostParameters) -> dict[str, float]:
             path = directory if directory.startswith("/") else site.value(directory)
             space[path] = max(gigabytes, space.get(path, 0))
     return space
+
+
+def has_loopback_as_found(host: HostFacts) -> bool:
+    """Return whether /etc/hosts maps the host's name to the loopback as at its adoption, as Debian's installer does."""
+    entries = ", ".join(f"{name} is {address}" for name, address, _ in loopback_names(host))
+    return bool(entries) and host.as_found.accepts(f"file {HOSTS_FILE}", entries)
 
 
 def docker_rivals(site: Site) -> list[InstalledPackage]:

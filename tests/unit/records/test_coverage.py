@@ -66,6 +66,14 @@ def test_verification_attests_what_it_evaluated(
     assert predicate(directory)["properties"] == [f"RUNBOOK_{name}" for name in (*attested, "CHECK_1.1: it runs")]
 
 
+def test_a_read_only_host_is_named_once_and_not_attested(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(globals(), "SITE", SITE.replace("[docker]", "[docker], read_only: true"))
+    directory = rollout(tmp_path, Mode.VERIFY, "ok", *COMPARED)
+    assert Coverage.of(record.history_of(directory)).lines() == ["scope: chapter 1, without the read-only host node2"]
+    assert predicate(directory)["properties"] == ["RUNBOOK_CHECK_1.1: it runs"]
+    assert predicate(directory)["scope"]["read_only"] == ["node2"]
+
+
 def test_every_view_of_a_record_names_its_scope(tmp_path: Path) -> None:
     directory = rollout(tmp_path, Mode.VERIFY, "ok", *COMPARED, *ACTIVE, options={"hosts": "node1"})
     history, scope = record.history_of(directory), json.loads((directory / RECORD).read_text())["scope"]

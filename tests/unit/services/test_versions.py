@@ -442,6 +442,47 @@ def test_no_slave_starts_on_cgroup_v2(cluster: Cluster) -> None:
     assert may_start(site(slave="{allow_cgroup_v2: true}"), "node4").holds
 
 
+def with_keys(described: Site, name: str, **keys: object) -> Site:
+    hosts = (member.model_copy(update=keys) if member.name == name else member for member in described.hosts)
+    return described.model_copy(update={"hosts": tuple(hosts)})
+
+
+@pytest.mark.parametrize("name", ["node2", "node4"])
+def test_a_host_with_its_own_version_needs_no_upgrade_and_blocks_no_restart(cluster: Cluster, name: str) -> None:
+    mixed = with_keys(site(), name, overrides={"mesos.version": "1.0.4-1"})
+    cluster(*(NEW if member.name == name else OLD for member in mixed.hosts))
+    hosts = Hosts.of(mixed)
+    assert (pending(Inventory.ask(hosts)), awaiting_mesos(hosts)) == ({}, set())
+    assert not upgrades_daemons(review_route(hosts, "mesos_master"), "mesos_master")
+    assert all(may_start(mixed, member.name).holds for member in mixed.hosts)
+
+
+def test_an_override_does_not_bypass_the_order_of_an_upgrade(cluster: Cluster) -> None:
+    cluster(OLD, OLD, OLD, OLD)
+    early = with_keys(site(), "node4", overrides={"mesos.version": "1.0.4-1"})
+    assert "must run Mesos 1.0.4-1 first" in may_replace(early, "node4").text
+    cluster(NEW, NEW, NEW, OLD)
+    behind = with_keys(site("1.1.3-1"), "node4", overrides={"mesos.version": "0.28.0-1"})
+    assert may_replace(behind, "node1").text.startswith("node4: ")
+
+
+def test_no_upgrade_passes_a_read_only_host_of_unknown_version(cluster: Cluster) -> None:
+    cluster(NEW, NEW, ModelHost(), OLD)
+    assert "read-only" in may_replace(with_keys(site("1.0.4-1"), "node3", read_only=True), "node4").text
+
+
+def test_preflight_accepts_cgroup_v2_where_the_slave_runs() -> None:
+    described = site(more="docker: {version: 1.11.1-1}")
+
+    def is_refused(model: ModelHost) -> bool:
+        slave = described.host("node4")
+        survey = VersionSurvey.read(described, slave, on_cgroup_v2(model).install("docker-engine", "1.11.1-1").facts())
+        return any("cgroup v2" in finding.evidence for finding in review.review(described, slave, survey, {}))
+
+    assert is_refused(having("mesos", "0.28.0-1"))
+    assert not is_refused(old())
+
+
 def test_a_host_that_is_down_does_not_block_an_ordinary_restart(cluster: Cluster) -> None:
     cluster(OLD, OLD, None, OLD)
     assert may_start(site(), "node1").holds
@@ -513,7 +554,7 @@ def test_the_leader_of_marathon_is_upgraded_last(
     monkeypatch.setattr(Instances, "ask", lambda *_, **__: SimpleNamespace(may_lead="node1".__eq__, leader="node1"))
     chapter = MarathonChapter(site(marathon="1.1.7-1"), Mode.APPLY)
     monkeypatch.setattr(chapter, "hosts", partial(Hosts.of, chapter.site))
-    preconditions = chapter._package().preconditions(name, Change("", gate=UPGRADE))
+    preconditions = chapter._package(site().hosts[0]).preconditions(name, Change("", gate=UPGRADE))
     assert [precondition.probe().holds for precondition in preconditions] == [True, allowed]
 
 

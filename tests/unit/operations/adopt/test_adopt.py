@@ -132,15 +132,35 @@ def test_mistakes_of_the_document_are_named_with_their_sections() -> None:
 def test_ports_of_services_are_taken_out_of_those_for_tasks() -> None:
     documented = replacing({"ports:[8401-8599,8601-9100]": "ports:[8400-9100]"})
     draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node1=documented, node2=documented, node3=documented)
-    assert "mesos" not in draft.data  # the rest are the ports of the default
+    assert draft.data["mesos"] == {"slave": {"ports": "[8400-9100]"}}
+    assert draft.entry("node1")["overrides"] == {"mesos.slave.ports": "[8401-8599,8601-9100]"}  # it has the registry
     (finding,) = draft.findings
     assert (finding.cause, finding.evidence[:10]) == ("3.3: slaves offer the ports of services", "8400, 8600")
 
 
-def test_hosts_that_differ_are_named() -> None:
+def test_a_host_that_differs_keeps_its_value() -> None:
     draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node3=replacing({"5051": "5052"}))
-    (finding,) = draft.findings
-    assert (finding.subject, finding.evidence) == ("node3", "mesos.slave.port is 5052, and 5051 on most hosts")
+    assert (draft.entry("node3")["overrides"], draft.findings) == ({"mesos.slave.port": 5052}, [])
+
+
+@pytest.mark.parametrize(
+    ("edit", "cause"),
+    [
+        ({"clientPort=2181": "clientPort=2182"}, "zookeeper.client_port is 2182"),
+        ({"dataDir=/var/lib": "dataDir=/tmp"}, "zookeeper.data_dir: "),
+    ],
+)
+def test_a_host_whose_value_is_no_override_becomes_read_only(edit: dict[str, str], cause: str) -> None:
+    text, site = accepted(read(Site.parse(DEFAULTS + IMAGES, PATH), node3=replacing(edit)), PATH)
+    assert [host.read_only for host in site.hosts] == [False, False, True]
+    assert f"# {cause}" in text
+
+
+def test_a_slave_without_docker_gets_none() -> None:
+    plain = "  - {name: node4, address: 198.51.100.14, roles: [mesos_slave],"
+    plain += " overrides: {mesos.slave.containerizers: mesos}}"
+    site = Site.parse(DEFAULTS + plain + IMAGES, PATH)
+    assert accepted(read(site, node4=without_docker), PATH)[1].host("node4") == site.host("node4")
 
 
 def test_host_that_does_not_answer_keeps_the_roles_that_others_report() -> None:
@@ -152,7 +172,7 @@ def test_host_that_does_not_answer_keeps_the_roles_that_others_report() -> None:
     assert found.unsurveyed() == ["198.51.100.13"]
     hosts = parameters(found, Access(), "test", []).data["hosts"]
     roles = ["zookeeper", "mesos_master", "mesos_slave", "docker"]
-    assert hosts[2] == {"name": "198-51-100-13", "address": "198.51.100.13", "roles": roles}
+    assert hosts[2] == {"name": "198-51-100-13", "address": "198.51.100.13", "roles": roles, "read_only": True}
 
 
 def test_values_that_parameters_refuse_become_findings() -> None:

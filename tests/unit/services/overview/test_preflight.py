@@ -212,6 +212,15 @@ def test_a_system_other_than_centos_7_is_a_warning() -> None:
     assert "CentOS 7" in result.evidence
 
 
+def test_estimates_only_warn_where_all_daemons_run() -> None:
+    small = ready(given={Capacity: HostCapacity(1, GB // 8), Disk: disk(GB)})
+    assert [finding(check, small, site("[docker]")).severity for check in ("memory", "disk")] == [WARNING, WARNING]
+
+
+def test_a_read_only_host_has_only_warnings() -> None:
+    assert finding("tools", ready(without="flock"), site(f"{ROLES}, read_only: true")).severity is WARNING
+
+
 def test_memory_must_suffice_for_the_roles() -> None:
     small = ready(given={Capacity: HostCapacity(8, 2 * GB)})
     result = finding("memory", small)
