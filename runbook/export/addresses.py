@@ -61,7 +61,7 @@ class AddressBook:
             destinations = {way.destination for way in self._ways[host][app] if way.destination}
             is_name = not host.replace(".", "").isdecimal()
             if is_name and len(self._ways[host]) == len(destinations) == 1 and not self._is_balancer(host):
-                spellings = [*reach.spellings(host), *sorted(self._spellings.get(host, ()))]
+                spellings = [*reach.spellings(host, app.item.id), *sorted(self._spellings.get(host, ()))]
                 names |= dict.fromkeys(spellings, destinations.pop())
         return names
 

@@ -239,10 +239,16 @@ def task_name(id: str) -> str:
     return "-".join(reversed(id[1:].split("/"))).replace(".", "-") + TASK_DOMAINS[0]
 
 
-def spellings(host: str) -> list[str]:
-    """Return all names for which a host of the model stands."""
+def spellings(host: str, id: str = "") -> list[str]:
+    """Return all names for which a host of the model stands. With the app's `id`, also Mesos-DNS' names with dots."""
     task = host.removesuffix(TASK_DOMAINS[0])
-    return [host] if task == host else [task + domain for domain in TASK_DOMAINS]
+    if task == host:
+        return [host]
+    names = [task + domain for domain in TASK_DOMAINS]
+    dotted = ".".join(reversed(id[1:].split("/")))
+    if dotted != task and task_name(id) == host:
+        names += [dotted + domain for domain in TASK_DOMAINS if domain.endswith(".mesos")]
+    return names
 
 
 def canonical(host: str) -> str:

@@ -24,6 +24,7 @@ from runbook.export.model import (
 from runbook.export.reading import app_ports, unmatched
 from runbook.export.reading import common as reading
 from runbook.export.reading.common import DefinitionReader
+from runbook.export.reading.listening import UNKNOWN_PORT
 from runbook.export.reading.unmatched import without_equivalent
 
 _STATE = (
@@ -49,7 +50,7 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     network = app_ports.network(reader)
     container.ports = app_ports.read(reader, network, container)
     checks = reading.with_defaults(app["healthChecks"])
-    container.health = [probe for item in checks for probe in _health(reader, item, container)]
+    container.health = [probe for item in checks for probe in _health(reader, item, container, network.value)]
     container.readiness = [probe for at in app["readinessChecks"].each() for probe in _readiness(reader, at, container)]
     container.mounts = _mounts(reader, app["container"]["volumes"])
     container.downloads = _downloads(reader)
@@ -119,11 +120,16 @@ def _command(reader: DefinitionReader, container: Executable) -> None:
         cmd.invalid("the app has no cmd, no args and no image")
 
 
-def _health(reader: DefinitionReader, at: Cursor, container: Executable) -> list[HealthProbe]:
+def _health(reader: DefinitionReader, at: Cursor, container: Executable, on_host: bool) -> list[HealthProbe]:
     kind = _KINDS[at["protocol"].choice(*_KINDS)]
     index, number = at["portIndex"].integer(), at["port"].integer(0, _PORT)
     if number:
         number = next((port.number for port in container.ports if port.on_host == number), number)
+        is_bridged = not (on_host or app_ports.has_own_address(reader.root))
+        if is_bridged and kind != "command" and all(port.number != number for port in container.ports):
+            reason = f"the app declares no port {number}: unless the container listens there, it never becomes ready"
+            hint = "correct the port of the check, or add it to the decision `ports`"
+            at["port"].approximated(reason, hint, UNKNOWN_PORT)
     elif index < len(container.ports):
         number = container.ports[index].number
     without_equivalent(at["ignoreHttp1xx"], "answers 100 to 199 are not ignored", "check the app's answers", False)

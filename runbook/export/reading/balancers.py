@@ -78,6 +78,8 @@ class Balancing:
     frontends: list[Frontend] = field(default_factory=list)
     disabled: list[AppPort] = field(default_factory=list)
     unusable: list[Cursor] = field(default_factory=list)
+    not_enabled: list[AppPort] = field(default_factory=list)
+    """The ports without the label ENABLED, if another one is enabled: that has an effect only with --strict-mode."""
 
     def number_of(self, port: AppPort) -> int:
         """Return the service port, which a label may replace; 0 if it is unknown."""
@@ -85,7 +87,9 @@ class Balancing:
 
     def is_restricted(self, port: AppPort) -> bool:
         """Whether the load balancer kept some or all clients from a port."""
-        return port in self.disabled or any(front.protections for front in self.frontends if front.port is port)
+        if port in self.disabled or port in self.not_enabled:
+            return True
+        return any(front.protections for front in self.frontends if front.port is port)
 
 
 def port_number(text: str) -> int:
@@ -98,6 +102,9 @@ def read(workload: Deployable) -> Balancing:
     labels = {**workload.labels, **{name: Sourced("(secret)", at) for name, at in workload.secret_labels.items()}}
     result = Balancing()
     ports = [port for port in workload.ports if port.is_declared]
+    switches = [labels.get(f"HAPROXY_{index}_ENABLED") for index in range(len(ports))]
+    if any(switch and switch.value.lower() in _TRUE for switch in switches):
+        result.not_enabled = [port for port, switch in zip(ports, switches, strict=True) if switch is None]
     for index, port in enumerate(ports):
         _of_haproxy(port, _take(labels, f"HAPROXY_{index}_"), labels.get("HAPROXY_GROUP"), result)
     _of_traefik(workload.ports, _take(labels, "traefik."), result)
@@ -130,7 +137,9 @@ def _of_haproxy(port: AppPort, labels: _Labels, app_group: Sourced[str] | None, 
         if not front.routes:
             result.unusable.append(hosts.at)
     front.groups = tuple(group.value.split(",")) if group else ()
-    if group is None:
+    if port in result.not_enabled:
+        front.doubt = "with --strict-mode, marathon-lb served only the ports with the label ENABLED"
+    elif group is None:
         front.doubt = "without HAPROXY_GROUP, only a load balancer for all groups served the app"
     elif "external" not in front.groups:
         front.doubt = "only the load balancers of this group served the app"

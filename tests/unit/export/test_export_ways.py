@@ -224,12 +224,28 @@ BROKER = {"containerPort": 1883, "servicePort": 10010}, {"containerPort": 5005, 
 @pytest.mark.parametrize("kind", ["LoadBalancer", "NodePort"])
 @pytest.mark.parametrize(
     ("labels", "causes"),
-    [({}, set()), ({"HAPROXY_1_GROUP": "internal"}, {"load-balancer"}), ({"HAPROXY_1_ENABLED": "false"}, set())],
+    [
+        ({}, set()),
+        ({"HAPROXY_1_GROUP": "internal"}, {"load-balancer"}),
+        ({"HAPROXY_1_ENABLED": "false"}, set()),
+        ({"HAPROXY_GROUP": "external", "HAPROXY_0_ENABLED": "true"}, {"load-balancer"}),
+    ],
 )
 def test_only_public_ports_are_published(export: Any, kind: str, labels: Json, causes: set[str]) -> None:
     app = bridged("/a", *BROKER, labels={"HAPROXY_0_GROUP": "external", **labels})
     result = export(app, apps={"/a": {"service_type": kind}})
     assert (result.published, result.open("/a")) == ({1883}, causes)
+
+
+@pytest.mark.parametrize(("number", "causes"), [(1883, set()), (7070, {"port"})])
+def test_a_check_of_an_undeclared_port_is_an_open_remark(export: Any, number: int, causes: set[str]) -> None:
+    app = bridged("/a", *BROKER, healthChecks=[{"protocol": "HTTP", "port": number}])
+    assert export(app).open("/a") == causes
+
+
+def test_an_app_in_a_group_keeps_its_name_with_dots(export: Any) -> None:
+    rules = (export(bridged("/shop/web", *BROKER), **KEEPING).out / "old-names.conf").read_text().split()
+    assert {"web-shop.marathon.mesos", "web.shop.marathon.mesos", "web.shop.marathon.slave.mesos"} <= set(rules)
 
 
 def test_an_app_that_was_never_public_is_not_published_silently(export: Any) -> None:
