@@ -20,3 +20,5 @@ MOST_HOSTS = 5_000
 """The largest number of hosts in a site."""
 MOST_APPS = 10_000
 """The largest number of apps in a site, and of files with apps."""
+MOST_PROBLEMS = 20_000
+"""The number of problems at which the reading of a file ends."""

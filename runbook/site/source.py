@@ -12,7 +12,7 @@ from typing import Any
 from runbook.errors import ParameterError, Problem
 from runbook.paths import NotText, decode, read_regular
 from runbook.site import characters
-from runbook.site.limits import LARGEST, LARGEST_FILE, LONGEST_NUMBER, SMALLEST
+from runbook.site.limits import LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_PROBLEMS, SMALLEST
 
 Location = tuple[str | int, ...]
 """The keys and list positions that lead to a value."""
@@ -56,9 +56,16 @@ class ParameterFile:
         return Problem(self.path, line, name.removeprefix("."), message, hint)
 
     def refuse(self, location: Location, message: str, hint: str) -> None:
-        """Record a problem with a value that cannot be used."""
-        self.problems.append(self.problem(location, message, hint))
+        """Record a problem with a value that cannot be used. Raises ParameterError once the file has too many."""
+        self._add(location, self.problem(location, message, hint))
+
+    def _add(self, location: Location, problem: Problem) -> None:
+        self.problems.append(problem)
         self.refused.add(location)
+        if len(self.problems) >= MOST_PROBLEMS:
+            message = f"not read beyond its first {MOST_PROBLEMS:,} problems"
+            ending = Problem(self.path, 0, "", message, "check that this is the right file")
+            raise ParameterError([ending, *self.problems])
 
     def refuse_value(self, location: Location, value: object, message: str, hint: str) -> None:
         """Like `refuse`, but name a character of the key or value that only looks like ASCII: the likely cause."""
@@ -71,8 +78,7 @@ class ParameterFile:
     def refuse_duplicate(self, location: Location, line: int) -> None:
         """Record that the key at a location occurs again in `line`."""
         message = f"duplicate key, first used in line {self.lines[location]}"
-        self.problems.append(replace(self.problem(location, message, "remove one of the two"), line=line))
-        self.refused.add(location)
+        self._add(location, replace(self.problem(location, message, "remove one of the two"), line=line))
 
     def accepts_key(self, location: Location, key: str | None, line: int) -> bool:
         """Whether a key of the mapping at a location is visible text; if not, record the problem."""

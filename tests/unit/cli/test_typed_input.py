@@ -246,6 +246,7 @@ def test_the_manual_states_the_limits() -> None:
         "what the aliases": f"{limits.MOST_ALIASED:,} values",
         "hosts of a site": f"{limits.MOST_HOSTS:,}",
         "apps of a site": f"{limits.MOST_APPS:,}",
+        "problems that are": f"{limits.MOST_PROBLEMS:,}",
         "a number": f"{limits.LONGEST_NUMBER} characters",
     }
     assert [name for name, limit in stated.items() if not re.search(rf"\| {name}[^|]*\| {limit}\b", page)] == []

@@ -273,3 +273,12 @@ def test_a_cycle_is_refused_with_its_members() -> None:
 def test_a_chain_of_a_thousand_apps_is_ordered() -> None:
     apps = [{"id": f"a{number}", "dependencies": [f"/a{number + 1}"]} for number in range(1000)]
     assert site({"all.json": apps}).app_order() == [f"a{number}" for number in reversed(range(1000))]
+
+
+def test_a_file_full_of_problems_is_not_read_to_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.site.source.MOST_PROBLEMS", 10)
+    (tmp_path / "numbers.json").write_text(str([1] * 1000))
+    text = "{name: test, hosts: [{name: node1, address: 127.0.0.1, roles: [docker]}], app_files: [numbers.json]}"
+    with pytest.raises(ParameterError, match="not read beyond its first 10 problems") as refused:
+        Site.parse(text, tmp_path / "site.yml")
+    assert len(refused.value.problems) < 15
