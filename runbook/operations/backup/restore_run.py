@@ -49,10 +49,11 @@ class RestoreRun:
     def show(self) -> None:
         """Record the differences, and in a plan its conditions and gates. An error does not hide the other parts."""
         self.undo.name_earlier_state()
+        planned: list[Difference] = []
         for part in self.parts:
             try:
                 if self.operation.mode is Mode.PLAN:
-                    self._show_plan(part)
+                    planned += self._show_plan(part).differences
                 else:
                     announce(f"compare {part.name}")
                     part.coming = self._coming
@@ -63,8 +64,12 @@ class RestoreRun:
                 raise
             except RunbookError as error:
                 record_failure("restore", part.name, error)
+        # If other items can be restored, the plan must not fail: only then can it approve them.
+        if planned and all(item.obstacle for item in planned):
+            summary = f"nothing can be restored: {first([item.subject for item in planned], 5)}"
+            StepResult("restore", "plan", Status.FAILED, summary).record()
 
-    def _show_plan(self, part: RestorablePart) -> None:
+    def _show_plan(self, part: RestorablePart) -> RestorePlan:
         plan = self._plan(part)
         self._ask({part: plan})
         for text in plan.notes:
@@ -76,6 +81,7 @@ class RestoreRun:
                 note(f"condition holds: {condition.claim}")
             else:
                 note(f"an apply changes nothing until {condition.claim}: {outcome.hint or outcome.text}")
+        return plan
 
     def apply(self) -> None:
         """Restore the parts. Raises what `Restore.restore` does."""

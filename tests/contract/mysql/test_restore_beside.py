@@ -76,6 +76,19 @@ def test_the_copy_has_the_saved_rows_and_nothing_that_reaches_the_live_tables(sh
 
 
 @on_5_7
+def test_the_notes_lead_past_generated_columns_and_cascades(shop: Bench) -> None:
+    shop.sql("ALTER TABLE shop.customers ADD twice INT AS (id * 2), ADD `full name` TEXT")
+    shop.sql("CREATE TABLE shop.items (id INT, FOREIGN KEY (id) REFERENCES shop.orders (id) ON DELETE CASCADE)")
+    backup = shop.save()
+    shop.sql("DELETE FROM shop.customers")
+    notes = restored(beside(shop, tables=("shop.customers", "shop.audit")), backup).notes
+    assert any("not selected: shop.items, shop.orders;" in note for note in notes)
+    (statement,) = (note.partition("back: ")[2] for note in notes if "INSERT" in note)
+    shop.sql(statement.replace("…", "id = 1"))
+    assert shop.sql("SELECT id, twice FROM shop.customers") == [(1, 2)]
+
+
+@on_5_7
 def test_one_table_of_format_1(shop: Bench) -> None:
     backup = shop.save_format_1()
     shop.sql("DELETE FROM shop.orders")

@@ -21,13 +21,15 @@ from runbook.remote.hosts import Hosts
 from runbook.services.mysql.binary_log import LogPosition, has_position
 from runbook.services.mysql.catalog import SYSTEM, list_items, referring_keys
 from runbook.services.mysql.console import SqlConsole
-from runbook.services.mysql.items import NAME, ItemState, ItemStates, SqlItem
+from runbook.services.mysql.items import NAME, ItemState, ItemStates, SqlItem, identifier
 from runbook.services.mysql.leftovers import staged
 from runbook.store import Backup
 from runbook.wording import first, plural
 
 _NEXT_VALUE = re.compile(rf" DEFAULT nextval\({NAME}\.{NAME}\)")
 """With this default of MariaDB, an INSERT into the copy would advance the live sequence."""
+_COLUMN = re.compile(rf"(?m)^  {NAME} ")
+"""The line of a column in SHOW CREATE TABLE."""
 
 
 def objection_to_name(name: str) -> str | None:
@@ -144,6 +146,16 @@ class DatabaseBeside(DatabasePart):
         if lacking := [item for item in saved.catalog.spared if self.selection.selects(self.name, item)]:
             yield f"left out, because they could not be saved: {first(lacking, 10)}"
         yield from saved.limits(list(tables.values()))
+        for item, state in tables.items():
+            if len(_COLUMN.findall(state.statement)) > len(state.columns):
+                columns = ", ".join(identifier(name) for name, _ in state.columns)
+                statement = f"INSERT INTO {item.sql} ({columns}) SELECT {columns} FROM {self._place(item).sql} WHERE …"
+                yield f"{item.path} has generated columns; to copy rows back: {statement}"
+        if children := _referring_tables(console, tables):
+            yield (
+                f"a cascade may have changed these referring tables, which are not selected: {first(children, 10)}; "
+                "add them to --tables, or load them afterwards with another name for --into"
+            )
         if recorded := backup.manifest.parts[self.name].get("binary_log"):
             position = LogPosition(**recorded)
             if has_position(console, position):
@@ -156,6 +168,16 @@ class DatabaseBeside(DatabasePart):
 
     def _difference(self, state: ItemState, summary: str) -> Difference:
         return Difference("mysql", str(self._place(state.item)), summary, overwrites=False)
+
+
+def _referring_tables(console: SqlConsole, tables: ItemStates) -> list[str]:
+    """Return the other live tables whose foreign keys lead to one of `tables`, directly or not."""
+    keys, reached, waiting = referring_keys(console), set(tables), list(tables)
+    while waiting:
+        children = {key.child for key in keys[waiting.pop()]} - reached
+        reached |= children
+        waiting += children
+    return sorted(table.path for table in reached - set(tables))
 
 
 def _loading(state: ItemState) -> str:

@@ -396,6 +396,15 @@ def test_an_item_fails_alone(cluster, emitted, hook) -> None:
     assert sum("cannot be restored: stale" in text for text in of_kind(emitted, "step", "summary")) == 1
 
 
+@pytest.mark.parametrize(("changed", "fails"), [({"database": "later"}, True), (LATER, False)])
+def test_a_plan_fails_if_it_can_restore_nothing(cluster, emitted, changed, fails) -> None:
+    back_up()
+    cluster |= changed
+    InMemory.hooks["database.plan"] = lambda: {"obstacle": "its host does not answer"}
+    restore("plan")
+    assert ("failed" in of_kind(emitted, "step", "status")) is fails
+
+
 def test_a_part_that_has_ended_has_a_result_when_a_later_one_fails(cluster, emitted) -> None:
     back_up()
     cluster |= LATER
