@@ -67,7 +67,7 @@ def tutorial(reader: Reader) -> None:
 
 @scene
 def install(reader: Reader) -> None:
-    reader.follow("runbook init ~/cluster", instead={"192.0.2.11": reader.lab.nodes[0].address})
+    reader.follow("runbook init ~/cluster")
     shutil.rmtree(reader.home / "cluster")
 
 
@@ -96,12 +96,12 @@ def back_up_and_restore(reader: Reader) -> None:
     orders = "INSERT INTO shop.orders SELECT seq, CONCAT('item ', seq) FROM seq_1_to_2000"
     table = "CREATE TABLE shop.orders (id INT PRIMARY KEY, item VARCHAR(40))"
     sql(reader, "CREATE OR REPLACE DATABASE shop", table, orders)
-    reader.run("rm -rf backup.key backups")
+    reader.run("rm -rf parameters/mine.secrets backups")
     reader.follow("age-keygen")
     reader.declare("backups:")
     reader.follow("runbook backup parameters")
     reader.follow("runbook backup verify")
-    reader.follow("--timers", instead={"sudo": ":"})
+    reader.follow("--timers", instead={" --install": ""})
     reader.run("runbook backup parameters/mine.yml")
     reader.follow("prune")
 
@@ -126,7 +126,10 @@ def recover(reader: Reader) -> None:
 @scene
 def closed_network(reader: Reader) -> None:
     reader.run("rm -f site.tar")
-    same_key = {"~/.ssh/id_ed25519.pub": "~/backup.pub", "--identity ~/.ssh/id_ed25519": "--identity ~/backup.key"}
+    same_key = {
+        "~/.ssh/id_ed25519.pub": "~/backup.pub",
+        "--identity ~/.ssh/id_ed25519": "--identity parameters/mine.secrets/backup.key",
+    }
     reader.follow("bundle make", instead=same_key | {"--to site.tar": "--to site.tar --no-wheels"})
 
 

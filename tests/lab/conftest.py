@@ -48,7 +48,7 @@ ORDER = (
     "test_backup_parts_nodes",
     *("test_restore_into_nodes", "test_binary_log"),
     *("test_damage", "test_troubles"),
-    "test_nightly",
+    *("test_six_commands", "test_nightly"),
     "test_off_site",
     "test_export_nodes",
     "test_export_survey_nodes",

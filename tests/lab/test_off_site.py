@@ -98,12 +98,13 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
         old.told()
         old.run(f"rm -r /srv/backups; {nightly}", status=3)
         assert ["copy-backups.sh ended" in notice["stopped"] for notice in old.told()] == [True]
-        key = old.run("cat ~/backup.key")
+        key = old.run("cat parameters/mine.secrets/backup.key")
 
     server.sql("DROP DATABASE shop")
     with workstation.started(lab) as new:
         new.run('test -z "$(ls -A)"; test ! -e /srv/backups; mkdir /root/told')
         new.put({"/root/backup.key": key})
         create_remote(new)
-        new.follow(PAGE, "Restore without the workstation")
+        fetch, _, from_files, restore = guide.blocks(PAGE, "Restore without the workstation")
+        new.run(fetch + from_files + restore)
     assert server.sql(ORDERS) == saved

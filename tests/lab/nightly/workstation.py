@@ -69,12 +69,13 @@ class Workstation:
         self.run(f"runbook init . --host {site.hosts[0].address} --name mine --ssh-config none; mkdir /root/told")
         data["ssh"] |= {"key": "~/.ssh/id_ed25519", "known_hosts": "~/.ssh/known_hosts"}
         data["notify"] = "/usr/local/bin/notify"
+        self.follow(GUIDE, "State it once")
         for name in ("password", "root_password"):
-            data["mysql"][name] = f"file:mysql.{name}"
-            self.put({f"{HOME}/parameters/mysql.{name}": getattr(site.mysql, name).resolve().reveal()})
+            file = f"mine.secrets/RUNBOOK_MYSQL_{name.upper()}"
+            data["mysql"][name] = f"file:{file}"
+            self.put({f"{HOME}/parameters/{file}": getattr(site.mysql, name).resolve().reveal()})
         (stated,) = guide.blocks(GUIDE, "State it once", "yaml")
         self.put({f"{HOME}/parameters/mine.yml": yaml.safe_dump(data) + stated})
-        self.follow(GUIDE, "State it once")
 
     def told(self) -> list[dict[str, Any]]:
         """Return and forget the `record.json` of each notification since the last call, the oldest first."""

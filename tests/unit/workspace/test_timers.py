@@ -15,18 +15,24 @@ from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
+import guide
 import pyrage
 import pytest
+import yaml
 from click.testing import CliRunner, Result
 from stored_backups import DEAD, WHOLE, made
 
 from rehearsal.waiting import until
 from runbook.cli import main
 from runbook.cli.unattended import missed_backup
-from runbook.records import closing, record
+from runbook.cli.unattended import unattended as unattended_command
+from runbook.operations.adopt.nightly import KEEP
+from runbook.records import closing, notification, record
 from runbook.remote.modes import Mode
 from runbook.site import Site
 from runbook.store import Store
+from runbook.store.policy import selected_times
+from runbook.workspace import installing, layout
 from runbook.workspace.timers import JOBS
 
 SYSTEMD_219 = {
@@ -161,6 +167,99 @@ def test_a_path_that_systemd_would_misread_is_refused(name: str) -> None:
 def test_other_uses_of_init_are_refused() -> None:
     assert "remove --host" in init("--host", "node1").output
     assert "not a working directory" in init(directory="told").output
+
+
+def test_the_recommended_rules_keep_the_backup_before_an_accident() -> None:
+    (stated,) = guide.blocks("back-up-and-restore", "State it once", "yaml")
+    assert yaml.safe_load(stated)["backups"]["keep"] == KEEP
+    assert stated.splitlines()[-1] in layout.parameters("test", ["127.0.0.1"], None, None)
+    state(keep=KEEP)
+    morning = datetime(2026, 11, 18, 4, 15).astimezone()
+    times = {f"night {number}": morning + timedelta(days=number) for number in range(-20, 6)}
+    assert "night 0" in selected_times(times | {"by hand": morning.replace(hour=15)}, Site.load(SITE).backups.keep)
+
+
+# their installation
+
+
+def program(name: str, script: str) -> None:
+    Path("bin").mkdir(exist_ok=True)
+    Path("bin", name).write_text(f"#!/bin/sh\n{script}\n")
+    Path("bin", name).chmod(0o755)
+
+
+@pytest.fixture
+def system(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A directory in place of systemd's, and a `systemctl` that writes its arguments to `calls`."""
+    Path("system").mkdir()
+    program("sudo", 'exec "$@"')
+    program("systemctl", 'echo "$*" >>calls')
+    monkeypatch.setenv("PATH", str(working_directory / "bin"), prepend=":")
+    for name in ("UNITS", "BOOTED"):
+        monkeypatch.setattr(installing, name, Path("system"))
+    return Path("system")
+
+
+def test_the_installed_units_follow_the_parameters(system: Path) -> None:
+    assert init("--install").output.endswith("systemctl start runbook-test-backup runbook-test-proof\n")
+    assert len(os.listdir(system)) == 8
+    state(keep={})
+    assert (init("--install").exit_code, len(os.listdir(system))) == (0, 6)
+    assert "disable runbook-test-prune.timer\n" in Path("calls").read_text()
+
+
+def test_the_units_of_a_namesake_are_not_replaced(system: Path) -> None:
+    Path("elsewhere/notebooks").mkdir(parents=True)
+    init("--install", directory="elsewhere")
+    assert "was not written for this directory" in init("--install").output
+    assert "elsewhere" in (system / "runbook-test-backup.service").read_text()
+
+
+def test_a_failed_installation_claims_no_timers(system: Path) -> None:
+    program("systemctl", "exit 1")
+    result = init("--install")
+    assert (result.exit_code, "the timers are active" in result.output) == (1, False)
+    system.rename("gone")
+    assert "systemd does not run" in init("--install").output
+
+
+# alarms
+
+
+@pytest.mark.parametrize("command", ["tell-ops", "~/bin/tell-ops", "./notify", "'open", None])
+def test_an_alarm_that_no_unit_can_send_is_refused(system: Path, command: str | None) -> None:
+    program("tell-ops", ":")
+    state(notify=command)
+    result = init("--test-alarm")
+    assert (result.exit_code, "notify: " in result.output, Path("timers").exists()) == (2, True, False)
+
+
+def test_the_unit_of_the_backup_sends_the_test_alarm_until_it_succeeds(monkeypatch: pytest.MonkeyPatch) -> None:
+    def run(job: str) -> int:
+        (arguments,) = re.findall(r"cli\.unattended (.*)", units()[f"{job}.service"])
+        return CliRunner().invoke(unattended_command, arguments, catch_exceptions=False).exit_code
+
+    monkeypatch.setattr("runbook.cli.unattended._run", lambda _: (0, ""))
+    state(notify="false")
+    init("--test-alarm")
+    assert (run("prune"), run("backup")) == (0, 1)
+    state()
+    assert (run("backup"), run("backup")) == (0, 0)
+    assert [notice["stopped"][:10] for notice in told()] == ["test alarm"]
+
+
+def test_only_what_needs_attention_is_mailed(monkeypatch: pytest.MonkeyPatch) -> None:
+    program("sendmail", '{ echo "$*"; cat; } >>mail')
+    monkeypatch.setattr(notification, "SYSTEM_PATH", "bin")
+    closed = record.begin(Path("outputs"), Site.load(SITE), Mode.VERIFY)
+    closing.close(closed)
+    for outcome in ("ok", "changed", "drift"):
+        notification.send(closed, outcome, pytest.fail, "mailto:root,ops@example.org")
+    notification.send_failure("test", "the disk is full", pytest.fail, "mailto:root")
+    mail = Path("mail").read_text()
+    assert mail.startswith("-i -odi root ops@example.org\n")
+    assert re.findall("Subject: runbook: (.*)", mail) == ["test: drift", "test: failed"]
+    assert (closed.name in mail, "the disk is full" in mail) == (True, True)
 
 
 # failures
