@@ -126,7 +126,9 @@ def _refer_to_secrets(result: AdoptedApps, name: str, definition: App, variables
             parent = parent[part]
         parent[place[-1]] = {"secret": f"env:{variable}"}
         result.secrets[f"env:{variable}"] = found[place]
-        result.findings.append(_readable(name, _dotted(place), f"put its whole value in {variable}"))
+        result.findings.append(
+            _readable(name, _dotted(place), f"without --copy-secrets, put its whole value in {variable}")
+        )
     return True
 
 

@@ -71,6 +71,17 @@ def test_secrets_and_key_are_private_and_ignored(monkeypatch: pytest.MonkeyPatch
     assert subprocess.check_output(["sh", "-c", "git init -q; git add -n ."], text=True) == "add 'mine.yml'\n"
 
 
+@pytest.mark.parametrize("further", [0, 30], ids=["in the file", "in a file of apps"])
+def test_each_copy_is_found_from_another_directory(cluster: Cluster, further: int) -> None:
+    cluster.apps[0]["cmd"] = "serve --password=in-a-command"
+    cluster.apps[-1]["env"] = {"MYSQL_ROOT_PASSWORD": "of-the-root", "REPLICATION_PASSWORD": "of-a-replica"}
+    cluster.apps[:0] = [{"id": f"/app{number}", "cmd": "true"} for number in range(further)]
+    Path("parameters").mkdir()
+    adopt("--copy-secrets --to parameters/mine.yml")
+    revealed = str(reveal(Site.load("parameters/mine.yml").model_dump()))
+    assert [value for value in ("in-a-command", "of-the-root", "of-a-replica") if value not in revealed] == []
+
+
 def test_no_secret_is_copied_unasked() -> None:
     adopt("--backups store")
     assert {path.name for path in written()} == {"mine.yml", ".gitignore", "backup.key"}

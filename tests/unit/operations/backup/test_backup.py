@@ -396,13 +396,14 @@ def test_an_item_fails_alone(cluster, emitted, hook) -> None:
     assert sum("cannot be restored: stale" in text for text in of_kind(emitted, "step", "summary")) == 1
 
 
-@pytest.mark.parametrize(("changed", "fails"), [({"database": "later"}, True), (LATER, False)])
-def test_a_plan_fails_if_it_can_restore_nothing(cluster, emitted, changed, fails) -> None:
+def test_a_plan_fails_only_if_it_can_restore_nothing(cluster) -> None:
     back_up()
-    cluster |= changed
+    cluster["database"] = "later"
     InMemory.hooks["database.plan"] = lambda: {"obstacle": "its host does not answer"}
+    with pytest.raises(ChapterFailed, match="nothing can be restored: database"):
+        restore("plan")
+    cluster |= LATER
     restore("plan")
-    assert ("failed" in of_kind(emitted, "step", "status")) is fails
 
 
 def test_a_part_that_has_ended_has_a_result_when_a_later_one_fails(cluster, emitted) -> None:
