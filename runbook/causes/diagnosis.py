@@ -211,7 +211,13 @@ def explains(consequences: Iterable[Finding]) -> str:
 
 
 def for_site(finding: Finding, site: Site) -> Finding:
-    """Return a finding with the site's parameter file in place of `SITE` in its hint and its command."""
+    """Return a finding with the site's parameter file in place of `SITE` in its hint and its command.
+
+    A rollout that names a read-only host would be refused, so it is not offered.
+    """
+    named = re.fullmatch(r"runbook rollout .* --hosts (\S+)", finding.command)
+    if named and any(host.read_only and host.name == named[1] for host in site.hosts):
+        finding = replace(finding, hint=f"{finding.hint}. {named[1]} is read-only: do that by hand", command="")
 
     def filled(text: str) -> str:
         return re.sub(r"(?<= )SITE\b", lambda _: shlex.quote(str(site.file)), text)

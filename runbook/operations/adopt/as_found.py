@@ -38,7 +38,7 @@ def keep_flags(draft: Draft, site: Site) -> None:
                 continue
             flags = seen_from(site, parameters, flags)
             for name, setting in desired.items():
-                if not is_satisfied(name, setting, flags):
+                if not (parameters.read_only or is_satisfied(name, setting, flags)):
                     _add(draft, flag_entry(role, name), host.name, _in_force(flags, name))
             if waiting := _waiting(flags):
                 evidence = f"{role}: the next start changes {', '.join(waiting)}"

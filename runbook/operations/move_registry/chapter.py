@@ -25,6 +25,7 @@ from runbook.operations.move_registry.steps import (
 )
 from runbook.operations.operation import Operation
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome, Precondition
+from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
@@ -92,6 +93,14 @@ class MoveRegistry(Operation):
             if not (self._lost.names or set(new) <= {host.name for host in self._previous.having("docker")}):
                 hint = "give it the role docker first, with the operation change_members"
                 validation.refuse("previous", f"{new[0]} does not run Docker yet", hint)
+            for host in self._reachable.hosts:
+                if (
+                    host.read_only
+                    and host.name not in self._lost.names
+                    and ("docker" in host.roles or host.name in old)
+                ):
+                    message = f"the move changes Docker or the registry on {host.name}, which has `read_only`"
+                    validation.refuse("site_file", message, READ_ONLY_HINT)
             for name, app in self.site.apps.items():
                 if image_of(app).startswith(self._prefix):
                     message = f"apps.{name} still has the image {image_of(app)}, which a rollout would restore"
@@ -99,10 +108,6 @@ class MoveRegistry(Operation):
         self.site.check_files({"registry", "registry_web"})
         for site in (self.site, self._previous):
             site.check_secrets({RegistryChapter.number})
-
-    def examine_site(self) -> None:
-        engines = {host.name for site in (self.site, self._previous) for host in site.having("docker")}
-        self.hosts().only(*engines.difference(self._lost.names)).require_managed("change Docker and the registry on")
 
     @section("1", "Run the new registry")
     def run(self) -> Table:

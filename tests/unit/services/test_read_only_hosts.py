@@ -8,11 +8,14 @@ from pathlib import Path
 import pytest
 from model_host import ModelHost, on_models
 
+from runbook.causes.diagnosis import for_site
 from runbook.errors import ParameterError, StepFailed
+from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.rollout.resuming.scope import Scope
+from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.common.systems import require_systemd
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.guards import require_quorum_of_read_only
@@ -54,6 +57,12 @@ def test_operations_and_selections_that_include_it_are_refused() -> None:
         require_systemd(Hosts.of(SITE), "drain")
     with pytest.raises(ParameterError, match="`read_only` is set for c"):
         Scope(hosts=("a", "c")).validate(SITE)
+
+
+@pytest.mark.parametrize("host", ["a", "c"])
+def test_status_offers_no_rollout_there(host: str) -> None:
+    finding = Finding(host, "it is down", "", "start it", command=ROLLOUT.format(chapter=1, host=host))
+    assert bool(for_site(finding, SITE).command) == (host == "a")
 
 
 def test_the_list_of_members_changes_only_after_its_own() -> None:

@@ -65,7 +65,7 @@ SLAVE_OLDER = _risk("slave-too-old", "a slave is too old for a master", "upgrade
 @host_rule(Area.HOST, "versions", UNKNOWN, UNFIT, UNFINISHED, foresees=True)
 def packages(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the unfit packages of a host, and the daemons that await their restart."""
-    site, parameters = cluster.site, cluster.site.host(host.name)
+    site, parameters = cluster.site.on(host.name), cluster.site.host(host.name)
     versions = HostVersions.read(site, host)
     for component in dict.fromkeys(PACKAGED[role] for role in parameters.roles if role in PACKAGED):
         version = versions.installed.get(component)
@@ -109,8 +109,10 @@ def of_marathon(cluster: ClusterReading) -> Iterator[Finding]:
 
 @cluster_rule(Area.DOCKER, "versions", DOCKERS, foresees=True)
 def of_docker(cluster: ClusterReading) -> Iterator[Finding]:
-    """Compare the packages of Docker."""
-    yield from _same(DOCKERS, _installed(cluster, "docker"))
+    """Compare the packages of Docker, except on hosts to which the parameters give their own version."""
+    own = {host.name for host in cluster.site.hosts if host.overrides.get("docker.version")}
+    installed = _installed(cluster, "docker")
+    yield from _same(DOCKERS, {host: version for host, version in installed.items() if host not in own})
 
 
 def _installed(cluster: ClusterReading, role: Role) -> dict[str, str]:
