@@ -151,8 +151,9 @@ def test_adopt_names_the_mistakes_of_the_document(by_hand: Site, lab: Lab, ask: 
     ]
     assert EXISTING in adoption.site.apps
     sections = {finding.cause.partition(":")[0] for finding in adoption.findings}
-    assert {"2.2.1", "2.2.7", "3.2", "3.3", "4.2", "5", "5.3", "7.2", "7.3", "8.2"} <= sections
-    assert not adoption.expressed
+    assert {"2.2.1", "3.2", "3.3", "5", "5.3", "7.2", "7.3", "8.2"} <= sections
+    assert adoption.site.as_found.keys() >= {"mesos_slave.work_dir", "mesos_slave.resources"}
+    assert adoption.expressed
 
 
 def test_the_plan_shows_what_is_replaced(by_hand: Site, taken_over: Takeover) -> None:

@@ -166,6 +166,7 @@ class Draft:
 
     def directory(self, name: str, paths: Mapping[str, tuple[str, DaemonProcess | None]]) -> str | None:
         """Return the most common directory on the hosts. `paths`: the path that each daemon has, and its process."""
+        paths = {host: (path.rstrip("/") or "/", process) for host, (path, process) in paths.items()}
         on_host = {host: process.host_path(path) for host, (path, process) in paths.items() if process}
         if inside := [host for host, path in on_host.items() if path is None]:
             evidence = f"{name}: {paths[inside[0]][0]} is in no mount of the container"

@@ -131,7 +131,7 @@ def same_value(flag: str, value: str | None, other: str | None) -> bool:
     value, other = without_digest(value or ""), without_digest(other or "")  # the steps on the host compare digests
     try:
         if flag == "resources":
-            return parse_resources(_with_ports(value)) == parse_resources(_with_ports(other))
+            return _with_ports(value) == _with_ports(other)
         if flag in ("work_dir", "log_dir"):
             return value.strip().rstrip("/") == other.strip().rstrip("/")
         if flag == "attributes":
@@ -141,9 +141,10 @@ def same_value(flag: str, value: str | None, other: str | None) -> bool:
     return value.split() == other.split() or (flag != "cluster" and _meaning(value) == _meaning(other))
 
 
-def _with_ports(resources: str) -> str:
-    """Add the ports that Mesos offers if the flag names none."""
-    return resources if "ports" in resources else f"{resources};{DEFAULT_PORTS}".lstrip(";")
+def _with_ports(resources: str) -> Mapping[tuple[str, str], object]:
+    """Parse resources, and add the ports that Mesos offers if the flag names none. Raises ValueError."""
+    parsed = parse_resources(resources)
+    return parsed if "ports" in resources else parsed | parse_resources(DEFAULT_PORTS)
 
 
 def _meaning(text: str) -> object:

@@ -242,7 +242,7 @@ def _is_optional(name: str, value: str, flags: Flags) -> bool:
 
 def _same(name: str, value: str, desired: str, flags: Flags) -> bool:
     """Compare values, and names of machines by what they mean. Another `hostname` would cost a slave its tasks."""
-    if flags.source.same(name, value, hidden(name, desired)):
+    if value == desired or flags.source.same(name, value, hidden(name, desired)):
         return True
     in_force = flags.effective.get(name)
     is_new_name = name == "hostname" and value != (flags.hostname or (in_force and in_force.value))

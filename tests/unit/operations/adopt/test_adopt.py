@@ -93,13 +93,13 @@ def read(site: Site, running: list[dict[str, Any]] | None = None, **changes: Edi
 
 @pytest.mark.parametrize("text", [DEFAULTS, OTHERS], ids=["defaults", "everything else"])
 def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
-    site = Site.parse(text + IMAGES, PATH)
+    site = Site.parse(text + IMAGES + "improvements: {libprocess_ip: true, drills: false}", PATH)
     draft = read(site)
     written, adopted_site = accepted(draft, PATH)
     assert adopted_site.to_json() == site.to_json()
     assert draft.findings == []
     if text is DEFAULTS:
-        assert sorted(draft.data) == ["apps", "docker", "hosts", "images", "mysql", "name"]
+        assert sorted(draft.data) == ["apps", "docker", "hosts", "images", "improvements", "mysql", "name"]
         assert "work_dir" not in written
         assert f"#     file: packages/marathon.rpm\n#     sha256: '{'a' * 64}'\n" in written
 
@@ -123,7 +123,8 @@ def test_mistakes_of_the_document_are_named_with_their_sections() -> None:
         web["Name"] = "/jolly_hopper"
 
     draft = read(Site.parse(DEFAULTS + IMAGES, PATH), node1=as_documented)
-    assert {finding.cause.partition(":")[0] for finding in mistakes(draft)} == {"5", "3.2", "4.2", "7.3", "8.2"}
+    assert {finding.cause.partition(":")[0] for finding in mistakes(draft)} == {"5", "3.2", "7.3", "8.2"}
+    assert draft.data["improvements"]["libprocess_ip"] is False
     assert draft.data["registry"] == {"delete_enabled": False}
     assert draft.data["registry_web"] == {"container": "jolly_hopper"}
     assert "7.1: an image without a version" in causes(draft.findings)
@@ -183,11 +184,7 @@ def test_values_that_parameters_refuse_become_findings() -> None:
     assert site.mesos.slave.work_dir == "/var/lib/mesos"
     assert "shop" not in site.apps
     refused = [finding.evidence for finding in draft.findings if "cannot express" in finding.cause]
-    assert sorted(evidence.partition(":")[0] for evidence in refused) == [
-        "apps.shop.cmd",
-        "mesos.master.work_dir",
-        "mesos.slave.work_dir",
-    ]
+    assert sorted(evidence.partition(":")[0] for evidence in refused) == ["apps.shop.cmd"]  # `as_found` gets work_dir
 
 
 def test_the_user_and_the_unit_of_zookeeper_are_read() -> None:

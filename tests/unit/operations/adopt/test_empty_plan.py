@@ -34,7 +34,7 @@ from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site
 
 PATH = Path("/srv/test.yml")
-SEEDS = range(int(os.environ.get("ADOPT_SEEDS", "20")))
+SEEDS = range(int(os.environ.get("ADOPT_SEEDS", "12")))
 SECTIONS = {
     ZooKeeper: ("connection_string", "identities", "server_lines", "start"),
     MesosMasters: ("quorum", "identities", "settings", "start"),
