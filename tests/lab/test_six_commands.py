@@ -22,7 +22,7 @@ chown -R alice: /home/alice/.ssh
 SENDMAIL = "#!/bin/sh\n{ id -un; cat /proc/self/cgroup -; } >>/home/alice/mail\n"
 
 
-def follow_the_page(lab: Lab) -> None:
+def test_the_page_ends_with_a_proved_backup_timers_and_an_alarm(operate: Operate, lab: Lab) -> None:
     (commands,) = guide.blocks("nightly-backups", "Set it up")
     script = "trap '[ $? = 3 ] || exit 1' ERR\n" + commands.replace("198.51.100.11", lab.nodes[0].address)
     with workstation.started(lab) as machine:
@@ -45,7 +45,3 @@ def follow_the_page(lab: Lab) -> None:
         assert machine.run(f"find {secrets} -perm /077") == ""
         search = f"grep -rlFf {secrets}/RUNBOOK_MYSQL_ROOT_PASSWORD /home/alice"
         assert machine.run(f"journalctl >/home/alice/journal; {search}") == f"{secrets}/RUNBOOK_MYSQL_ROOT_PASSWORD\n"
-
-
-def test_the_page_ends_with_a_proved_backup_timers_and_an_alarm(operate: Operate, lab: Lab) -> None:
-    follow_the_page(lab)
