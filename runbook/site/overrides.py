@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from functools import cache
-from typing import Any, TypeVar
+from functools import cache, cached_property
+from typing import Any, Self, TypeVar
 
-from pydantic import BaseModel, TypeAdapter, ValidationError
+from pydantic import BaseModel, PrivateAttr, TypeAdapter, ValidationError
 
 from runbook.site.declared import DECLARED_IN
 from runbook.site.errors import did_you_mean, record_errors
@@ -46,6 +46,58 @@ OVERRIDABLE: Mapping[str, tuple[Role, ...]] = {
 """The parameters that a host may override, and the roles that use each. Code reads them from `site.on(host)`."""
 
 
+class OverridableSite(SiteParameters):
+    """The parameters of a site, and the view that each host has of them."""
+
+    _overridden: dict[str, Any] = PrivateAttr(default_factory=dict)  # the site-wide values that `on` has replaced
+
+    def on(self, host: HostParameters | str) -> Self:
+        """Return the site as a host, or the host of this name, has it: with its `overrides` in the sections.
+
+            site.on("node3").mesos.slave.work_dir
+
+        `site.on(a).on(b)` equals `site.on(b)`. A host without overrides gets the site-wide values.
+        """
+        name = host if isinstance(host, str) else host.name
+        if name not in self._overriding and not self._overridden:
+            return self
+        if name not in self._views:
+            self._views[name] = self._view(name)
+        return self._views[name]
+
+    def values_in_use(self, name: str) -> list[Any]:
+        """Return the distinct values of an overridable parameter on the hosts that use it, or else that of the site."""
+        values = (self.on(host).value(name) for host in self.hosts if uses(host, name))
+        return list(dict.fromkeys(values)) or [self.value(name)]
+
+    def _view(self, host: str) -> Self:
+        own = _values_of(self._overriding[host]) if host in self._overriding else {}
+        view = self
+        for name, value in (self._overridden | own).items():
+            view = _with_value(view, name, value)
+        view._overridden = {name: self._overridden.get(name, self.value(name)) for name in own}
+        return view
+
+    @cached_property
+    def _views(self) -> dict[str, Self]:
+        return {}
+
+    @cached_property
+    def _overriding(self) -> dict[str, HostParameters]:
+        return {host.name: host for host in self.hosts if host.overrides}
+
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """Return a copy with the fields of `update`, and without what `on` has cached for the former values."""
+        copy = super().model_copy(update=update, deep=deep)
+        for name in ("_views", "_overriding"):
+            vars(copy).pop(name, None)
+        return copy
+
+    def listening(self, host: HostParameters) -> dict[str, int]:
+        """Return the ports on which the roles of a host listen, keyed by field name (`mesos.master.port`)."""
+        return SiteParameters.listening(self.on(host), host)
+
+
 def uses(host: HostParameters, name: str) -> bool:
     """Return whether a host has a role that uses a parameter of `OVERRIDABLE`."""
     return any(role in host.roles for role in OVERRIDABLE[name])
@@ -76,16 +128,16 @@ def checked(host: HostParameters, location: Location, file: ParameterFile) -> Ho
     return host.model_copy(update={"overrides": valid})
 
 
-def values_of(host: HostParameters) -> dict[str, Any]:
+def _values_of(host: HostParameters) -> dict[str, Any]:
     """Return the overrides of a checked host, each in the type of its parameter."""
     return {name: _adapter(name).validate_python(value) for name, value in host.overrides.items()}
 
 
-def with_value(section: Model, name: str, value: Any) -> Model:
+def _with_value(section: Model, name: str, value: Any) -> Model:
     """Return a copy of a section in which the field with a dotted name has another value."""
     first, _, rest = name.partition(".")
     if rest:
-        value = with_value(getattr(section, first), rest, value)
+        value = _with_value(getattr(section, first), rest, value)
     return section.model_copy(update={first: value})
 
 

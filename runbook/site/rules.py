@@ -12,7 +12,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook.errors import Problem
 from runbook.site import app_fields, apps, as_found
@@ -20,7 +20,7 @@ from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
 from runbook.site.files import UNKNOWN_SHA256, UPLOADS, undeclared
-from runbook.site.overrides import marathon_packaging
+from runbook.site.overrides import OverridableSite, marathon_packaging
 from runbook.site.ports import PortRanges
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
@@ -34,12 +34,9 @@ from runbook.site.values import shortened, why_unversioned
 from runbook.site.yaml_source import Location, ParameterFile, as_location
 from runbook.wording import plural
 
-if TYPE_CHECKING:
-    from runbook.site.site import Site
-
 Violation = tuple[Location | str, str, str]
 """The arguments of `ParameterFile.problem`: the location or dotted name of the field, the message, and the hint."""
-Rule = Callable[["Site", ParameterFile], Iterator[Violation]]
+Rule = Callable[[OverridableSite, ParameterFile], Iterator[Violation]]
 _RULES: list[tuple[tuple[str, ...], Rule]] = []
 
 PORTS = tuple(field for facts in ROLES.values() for field in facts.ports)
@@ -60,7 +57,7 @@ def rule(*fields: str) -> Callable[[Rule], Rule]:
     return declare
 
 
-def violations(site: Site, file: ParameterFile) -> Iterator[Problem]:
+def violations(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
     """Yield a problem for each violation of a rule. Rules that read a refused field are skipped."""
     refused = {".".join(part for part in location if isinstance(part, str)) for location in file.refused}
     refused = {name.removeprefix("hosts.overrides.") for name in refused}
@@ -130,7 +127,7 @@ def roles_have_what_they_need(site: SiteParameters, file: ParameterFile) -> Iter
 
 
 @rule("mesos.slave.containerizers")
-def containers_have_docker(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def containers_have_docker(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     for location, host in located_hosts(site, file):
         users = [role for role in host.roles if ROLES[role].created_in]
         if "mesos_slave" in host.roles and "docker" in site.on(host).mesos.slave.containerizers.split(","):
@@ -155,7 +152,7 @@ def host_settings_have_their_role(site: SiteParameters, file: ParameterFile) -> 
 
 
 @rule("mesos.version", "mesos.packaging", "marathon.version")
-def hosts_share_their_packaging(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def hosts_share_their_packaging(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     """The flags of a daemon are written to the same files on all hosts."""
     message = "this package takes its flags from other places than the site's version"
     hint = "give the host `read_only: true` until both are of one kind"
@@ -227,7 +224,7 @@ def _even(count: int, role: Role, permission: str) -> Iterator[Violation]:
 
 
 @rule("zookeeper")
-def unit_has_no_blanks(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def unit_has_no_blanks(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     for location, host in located_hosts(site, file, "zookeeper"):
         for name in ("home", "data_dir", "log_dir", "pid_dir"):
             if site.zookeeper.start_at_boot and " " in getattr(site.on(host).zookeeper, name):
@@ -326,7 +323,7 @@ def _given(file: ParameterFile, host: Location, *fields: str) -> tuple[Location,
 
 
 @rule(*PORTS)
-def ports_differ(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def ports_differ(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     clashes: dict[tuple[Location, int, str], list[str]] = defaultdict(list)
     for location, host in located_hosts(site, file):
         for (first, port), (second, other) in itertools.combinations(site.listening(host).items(), 2):
@@ -339,7 +336,7 @@ def ports_differ(site: Site, file: ParameterFile) -> Iterator[Violation]:
 
 
 @rule("mesos.slave.ports", *PORTS)
-def ports_are_not_offered(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def ports_are_not_offered(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     offered: dict[tuple[Location, str, int, PortRanges], list[str]] = defaultdict(list)
     for location, host in located_hosts(site, file, "mesos_slave"):
         ranges = site.on(host).mesos.slave.ports
@@ -359,7 +356,7 @@ def ports_are_not_offered(site: Site, file: ParameterFile) -> Iterator[Violation
 
 
 @rule("open_ports", *PORTS)
-def public_ports_are_open(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def public_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     for location, host in located_hosts(site, file):
         for field in filter(None, (ROLES[role].public_port for role in host.roles)):
             if (port := site.on(host).value(field)) not in site.open_ports:
@@ -372,7 +369,7 @@ def public_ports_are_open(site: Site, file: ParameterFile) -> Iterator[Violation
 
 
 @rule("open_ports", "mesos.slave.ports")
-def offered_ports_are_open(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def offered_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     for place, ranges in _offered_ports(site, file).items():
         if ranges - site.open_ports:
             yield (
@@ -384,7 +381,7 @@ def offered_ports_are_open(site: Site, file: ParameterFile) -> Iterator[Violatio
 
 
 @rule("mesos.slave.ports")
-def two_ports_are_no_range(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def two_ports_are_no_range(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     for place, ranges in {
         as_location("mesos.slave.ports"): site.mesos.slave.ports,
         **_offered_ports(site, file),
@@ -396,7 +393,7 @@ def two_ports_are_no_range(site: Site, file: ParameterFile) -> Iterator[Violatio
             yield place, message, f'write "{first}-{last}" for the range, or "{first},{last}" for two ports'
 
 
-def _offered_ports(site: Site, file: ParameterFile) -> dict[Location, PortRanges]:
+def _offered_ports(site: OverridableSite, file: ParameterFile) -> dict[Location, PortRanges]:
     """Return each value of `mesos.slave.ports` that a slave has, by its place."""
     return {
         _given(file, location, "mesos.slave.ports")[0]: site.on(host).mesos.slave.ports
@@ -478,7 +475,7 @@ def mysql_runs_on_a_slave(site: SiteParameters, file: ParameterFile) -> Iterator
 
 
 @rule("mysql.instances", "mysql.host_port", "mysql.volume", "mesos.slave.ports")
-def mysql_instances_do_not_collide(site: Site, file: ParameterFile) -> Iterator[Violation]:
+def mysql_instances_do_not_collide(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     mysql, ranges = site.mysql, site.mesos.slave.ports
     if slaves := site.having("mesos_slave"):
         ranges = site.on(mysql.host or slaves[0]).mesos.slave.ports

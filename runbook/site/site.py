@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
-from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -28,7 +27,6 @@ from runbook.site.schema import (
     HostSlaveParameters,
     ImageParameters,
     Parameters,
-    SiteParameters,
 )
 from runbook.site.yaml_source import Location, ParameterFile, parse, read_text
 
@@ -48,13 +46,12 @@ _LOGINS = {("credentials",), ("zk_digest",)}
 """The fields of a section whose secrets have the form `user:password`."""
 
 
-class Site(SiteParameters):
+class Site(overrides.OverridableSite):
     """The validated parameters of one cluster. Create it with `Site.load` or `Site.parse`."""
 
     _file: ParameterFile = PrivateAttr(default_factory=lambda: ParameterFile(Path("parameters")))
     _apps: DeclaredApps = PrivateAttr(default_factory=DeclaredApps)
     _software: Software | None = PrivateAttr(default=None)
-    _overridden: dict[str, Any] = PrivateAttr(default_factory=dict)  # the site-wide values that `on` has replaced
 
     @classmethod
     def load(cls, path: str | Path) -> Site:
@@ -179,54 +176,6 @@ class Site(SiteParameters):
     def without_effect(self) -> list[Problem]:
         """Return a warning for each parameter of the file that has no effect with its other values."""
         return sorted([*without_effect(self, self._file), *unknown_in_apps(self._apps.declarations.values())])
-
-    # overrides
-
-    def on(self, host: HostParameters | str) -> Site:
-        """Return the site as a host, or the host of this name, has it: with its `overrides` in the sections.
-
-            site.on("node3").mesos.slave.work_dir
-
-        `site.on(a).on(b)` equals `site.on(b)`. A host without overrides gets the site-wide values.
-        """
-        name = host if isinstance(host, str) else host.name
-        if name not in self._overriding and not self._overridden:
-            return self
-        if name not in self._views:
-            self._views[name] = self._view(name)
-        return self._views[name]
-
-    def values_in_use(self, name: str) -> list[Any]:
-        """Return the distinct values of an overridable parameter on the hosts that use it, or else that of the site."""
-        values = (self.on(host).value(name) for host in self.hosts if overrides.uses(host, name))
-        return list(dict.fromkeys(values)) or [self.value(name)]
-
-    def _view(self, host: str) -> Site:
-        own = overrides.values_of(self._overriding[host]) if host in self._overriding else {}
-        view = self
-        for name, value in (self._overridden | own).items():
-            view = overrides.with_value(view, name, value)
-        view._overridden = {name: self._overridden.get(name, self.value(name)) for name in own}
-        return view
-
-    @cached_property
-    def _views(self) -> dict[str, Site]:
-        return {}
-
-    @cached_property
-    def _overriding(self) -> dict[str, HostParameters]:
-        return {host.name: host for host in self.hosts if host.overrides}
-
-    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
-        """Return a copy with the fields of `update`, and without what `on` has cached for the former values."""
-        copy = super().model_copy(update=update, deep=deep)
-        for name in ("_views", "_overriding"):
-            vars(copy).pop(name, None)
-        return copy
-
-    def listening(self, host: HostParameters) -> dict[str, int]:
-        """Return the ports on which the roles of a host listen, keyed by field name (`mesos.master.port`)."""
-        return SiteParameters.listening(self.on(host), host)
 
     # apps. `apps` has all of them, also those of `app_files`, by key: the id without its leading slash.
 
