@@ -383,7 +383,7 @@ class MarathonChapter(ChapterWithApps):
         if leader is None or self.hosts().targets.include(leader):
             return framework.registered()
         outcome = replace(framework, settings=()).registered()
-        if outcome.holds and self.site.host(leader).read_only:
+        if outcome.holds and leader in self.hosts().targets.read_only:
             emit(
                 event="note",
                 text=f"{leader} leads, and is read-only: {'; '.join(framework.settings)}. Change it by hand",

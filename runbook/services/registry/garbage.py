@@ -28,6 +28,7 @@ from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import emit
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.engine.step import Change, Step, state_on
+from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
@@ -334,8 +335,9 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
             raise StepFailed(garbage.refused, garbage.hint)
         if client.mode is Mode.VERIFY:
             return Garbage(garbage.host)  # garbage is not drift
-        if garbage.digests:
-            client.having("registry").require_managed("recreate the registry's container on")
+        if garbage.digests and any(host.read_only for host in client.site.having("registry")):
+            message = f"a collection recreates the registry's container, but `read_only` is set for {garbage.host}"
+            raise StepFailed(message, READ_ONLY_HINT)
         if garbage.digests and client.mode is Mode.APPLY:
             require_desired_container(client.having("registry"))
         return garbage
