@@ -202,7 +202,7 @@ def _is_template(definition: App) -> bool:
         filled(with_values(app, passwords), _DEFAULTS, "image", "host") | {"id": MYSQL}
         for app in (TEMPLATE, definition)
     )
-    set_by_marathon = {"networks", "healthChecks", "unreachableStrategy", "role"}
+    set_by_marathon = {"networks", "healthChecks", "unreachableStrategy", "role", "maxLaunchDelaySeconds"}
     return found.keys() <= ours.keys() | set_by_marathon and not differences(ours, found)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from marathon_answers import in_11, in_15
+from marathon_answers import in_11, in_15, task
 
 from runbook.errors import ParameterError
 from runbook.findings import Severity
@@ -131,8 +131,7 @@ def test_what_is_absent_gets_no_default(adopt: Adopt) -> None:
 
 @pytest.mark.parametrize(("name", "port"), [("plain", 8500), ("two ports", 31306), ("host network", 3307)])
 def test_clients_get_the_port_of_the_server(adopt: Adopt, name: str, port: int) -> None:
-    task = {"id": "db.1", "host": "a", "ports": [8500, 31306], "startedAt": "2016-06-01T00:00:00.000Z"}
-    assert Placement.of(adopt(APPS[name]), [task]).port == port
+    assert Placement.of(adopt(APPS[name]), [task(1, ports=[8500, 31306])]).port == port
 
 
 def test_the_directory_may_be_an_option_of_docker(adopt: Adopt) -> None:

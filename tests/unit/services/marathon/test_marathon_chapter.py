@@ -26,6 +26,7 @@ from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.recovery import CrashDrill
 from runbook.services.mesos.model import ClusterState
+from runbook.site.schema import ImprovementParameters
 
 Json = dict[str, Any]
 HELLO = {"id": "hello", "cmd": "nc -l $PORT", "cpus": 0.1, "mem": 16, "instances": 1}
@@ -221,6 +222,19 @@ def test_a_drill_that_passed_asks_only_on_request(
     opened(mode).active_checks = True
     opened.chapter.crash()
     assert [event["name"] for event in opened.recorded(gate)] == ["kill-task"]
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply", "verify"])
+def test_without_drills_hello_is_left_alone(opened: Opener, mode: str) -> None:
+    opened.fake.put(HELLO)
+    chapter = opened(mode, yes=True)
+    chapter.site = chapter.site.model_copy(update={"improvements": ImprovementParameters(drills=False)})
+    results = [chapter.deploy(), chapter.answers(), chapter.scale(), chapter.crash(), chapter.crash("hello")]
+    assert {result.verdict_text for result in results} == {"does not apply"}
+    assert [request for request in opened.fake.asked if not request.startswith("GET")] == []
+    if mode == "plan":
+        chapter.crash("hello", again=True)
+        assert [event["name"] for event in opened.recorded("gate_expected")] == ["kill-task"]
 
 
 def test_only_a_selected_leader_must_have_the_settings(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -240,3 +240,7 @@ def test_earlier_proof_names_both_tasks() -> None:
     )
     assert outcome.table is not None
     assert list(outcome.table["task"]) == ["mysql.1", "mysql.2"]
+
+
+def test_a_running_task_without_a_health_check_is_placed() -> None:
+    assert placed(site(), replace(PLACE, state="running"), HOST, has_health_check=False).holds

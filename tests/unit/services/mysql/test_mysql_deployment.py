@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -42,6 +43,7 @@ from runbook.services.mysql.prerequisites import Prerequisites
 from runbook.services.mysql.steps import data_host, mysql_app, retired_secrets, slave_hostname
 from runbook.services.versions.table import Component
 from runbook.site import Site
+from runbook.site.mysql_definition import TEMPLATE
 
 SECOND = ", {name: node2, address: 127.0.0.2, roles: [mesos_slave, docker]}]\n"
 IMAGE = f'images: {{mysql: {{tag: "mysql:5.7.13", file: mysql.tar, sha256: "{"0" * 64}"}}}}\n'
@@ -135,6 +137,16 @@ def test_app_keeps_its_name_for_a_slave_that_is_down(cluster: Cluster, monkeypat
     monkeypatch.setattr(steps, "host_names", lambda site: {"db.test": "node1"})
     cluster.marathon.put(mysql_app(cluster.site(), "db.test"))
     assert [slave_hostname(cluster.site(mysql)) for mysql in ("", "host: node2")] == ["db.test", "127.0.0.2"]
+
+
+def test_an_untied_app_is_not_restarted_even_with_yes(cluster: Cluster) -> None:
+    section = (
+        f"user: test, database: shop, volume: /opt/mysql, definition: {json.dumps(TEMPLATE | {'constraints': []})}"
+    )
+    cluster.marathon.put(mysql_app(cluster.site(section)))
+    with pytest.raises(CheckFailed, match="is not tied to"):
+        cluster.deploy(f"mem: 2048, {section}")
+    assert cluster.changes == []
 
 
 def test_server_does_not_start_empty_in_another_directory(cluster: Cluster) -> None:
