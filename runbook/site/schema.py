@@ -45,7 +45,7 @@ from runbook.site.values import (
     FlagName,
     HostPath,
     Identifier,
-    ImageName,
+    ImageTag,
     KeepCount,
     KeyFile,
     LastingPath,
@@ -514,7 +514,7 @@ class RegistryWebParameters(Parameters):
 class ImageParameters(Parameters):
     """A Docker image that is copied to the hosts as an archive of `docker save` (5.3)."""
 
-    tag: ImageName  # the image; with an explicit version, unless `sha256` is all zeros
+    tag: ImageTag  # the image; with an explicit version, unless `sha256` is all zeros
     file: LocalPath  # the archive
     sha256: Sha256  # the SHA-256 of the file
 

@@ -184,12 +184,6 @@ def with_tag(image: str) -> str:
     return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
 
 
-def _image_tag(text: str) -> str:
-    if problem := why_unversioned(_image_name(text)):
-        raise refusal(*problem)
-    return text
-
-
 _APP_ID = r"/?{0}([./]{0})*".format("[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 APP_ID_HINT = "use a-z, 0-9 and -, with / or . between the parts"
 
@@ -319,9 +313,8 @@ Version = Annotated[
 Sha256 = Annotated[
     str, _matching(r"[0-9a-f]{64}", "a SHA-256", "write the 64 digits that `sha256sum FILE` prints, in lower case")
 ]
-ImageName = Annotated[str, AfterValidator(_image_name)]
-ImageTag = Annotated[str, AfterValidator(_image_tag)]
-"""A Docker image with an explicit tag, `[REGISTRY/]NAME:TAG`, never `latest`."""
+ImageTag = Annotated[str, AfterValidator(_image_name)]
+"""A Docker image, `[REGISTRY/]NAME[:TAG]`. A rule requires a version of those that have an archive."""
 
 Day = Annotated[date, BeforeValidator(_day)]
 

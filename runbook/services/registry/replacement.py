@@ -106,7 +106,10 @@ class RegistryContainer(ServiceContainer):
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         """Raises StepFailed if a replacement would lose images or settings, or if its image is not supported."""
         host = host_of(state)
-        inspected = self._existing(host) if isinstance(host[DockerInfo()], Found) else None
+        inspected = None
+        if isinstance(host[DockerInfo()], Found):
+            self._refuse_second_registry(host)
+            inspected = self._existing(host)
         notes = registry_notes(inspected["Config"]["Image"] if inspected else "", self.image)
         if inspected is None:
             change = super().plan(state, pending)
@@ -119,12 +122,12 @@ class RegistryContainer(ServiceContainer):
                 change = self._with_images(change, settings, host)
         if change is None or change.kept:
             return change
-        if isinstance(host[DockerInfo()], Found) and not (inspected and inspected["State"]["Running"]):
-            self._refuse_second_registry(host)
         return replace(change, consequence="; ".join([change.consequence, *notes]))
 
     def _refuse_second_registry(self, host: HostFacts) -> None:
         """Raise StepFailed if a task of Mesos uses the directory of the images as its registry's storage."""
+        if (own := self._own(host)) and own["State"]["Running"]:
+            return
         tasks = [row for row in host.value(RunningContainers()) or () if row.name.startswith(TASK_PREFIX)]
         for task in host.existing(InspectedContainer(row.id) for row in tasks):
             root = task.environment.get(ROOT_VARIABLE, STORAGE)

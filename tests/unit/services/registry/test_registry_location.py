@@ -210,3 +210,10 @@ def test_another_directory_needs_a_complete_copy(tmp_path: Path, shell: str) -> 
         step.plan(probed())
     after_the_stop = f"back() {{ exit 9; }}\n{(change.content or b'').decode()}\n"
     assert answer(tmp_path, shell, after_the_stop).status == 9
+
+
+def test_no_second_registry_starts_beside_an_app_of_marathon() -> None:
+    mounts = [{"Source": "/opt/registry", "Destination": STORAGE, "RW": True}]
+    task = container(USUAL, "MARATHON_APP_ID=/hub") | {"Name": "/mesos-S0.1", "Mounts": mounts}
+    with pytest.raises(StepFailed, match="the app /hub runs a registry on /opt/registry"):
+        STEP.plan(state(task))
