@@ -11,17 +11,21 @@ from collections.abc import Iterator, Mapping
 from runbook.secrets.recognition import holds_secret
 from runbook.site.declared import DaemonRole
 from runbook.site.errors import did_you_mean
+from runbook.site.overrides import OverridableSite
+from runbook.site.ports import PortRanges
 from runbook.site.schema import SiteParameters
 from runbook.site.source import Location
 
 FLAGS: Mapping[DaemonRole, Mapping[str, tuple[str, ...]]] = {
     "mesos_master": {
-        **dict.fromkeys(("ip", "hostname", "zk", "quorum", "port", "log_dir"), ()),
+        **dict.fromkeys(("ip", "hostname", "zk", "quorum", "port"), ()),
+        "log_dir": ("mesos.master.log_dir",),
         "work_dir": ("mesos.master.work_dir",),
         "cluster": ("mesos.cluster",),
     },
     "mesos_slave": {
-        **dict.fromkeys(("ip", "hostname", "master", "port", "log_dir"), ()),
+        **dict.fromkeys(("ip", "hostname", "master", "port"), ()),
+        "log_dir": ("mesos.master.log_dir",),
         "work_dir": ("mesos.slave.work_dir",),
         "containerizers": ("mesos.slave.containerizers",),
         "executor_registration_timeout": ("mesos.slave.executor_registration_timeout",),
@@ -42,7 +46,8 @@ _ANY = r"[^\n]+"
 _VALUES = {
     "mode of /.*": "[0-7]{1,4}",
     "(owner|group) of /.*": r"[^-\s]\S*",
-    f"(time of|SELinux label of|link|file) /.*|enablement of .+|(unit of|container) .+: .+|zoo.cfg: .+|{TRUST}": _ANY,
+    "(time of|SELinux label of|link|file|data in) /.*": _ANY,
+    f"enablement of .+|(unit of|container) .+: .+|zoo.cfg: .+|{TRUST}": _ANY,
 }
 """The names of the other entries, and the form of their values, as regular expressions."""
 
@@ -60,29 +65,44 @@ def found_on(site: SiteParameters, host: str) -> dict[str, str | None]:
     return {name: values[host] for name, values in site.as_found.items() if host in values}
 
 
-def found_flags(site: SiteParameters, host: str, role: DaemonRole) -> dict[str, str | None]:
+def found_flags(site: OverridableSite, host: str, role: DaemonRole) -> dict[str, str | None]:
     """Return the flags that a daemon keeps, whatever the parameters give. None: the flag stays unset."""
     entries = found_on(site, host)
-    return {flag: entries[flag_entry(role, flag)] for flag in FLAGS[role] if flag_entry(role, flag) in entries}
+    flags = {flag: entries[flag_entry(role, flag)] for flag in FLAGS[role] if flag_entry(role, flag) in entries}
+    if resources := flags.get("resources"):
+        flags["resources"] = with_ports(resources, site.on(host).mesos.slave.ports)
+    return flags
+
+
+def with_ports(resources: str, ports: PortRanges) -> str:
+    """Add the ports of the parameters to resources that name none, unless these are JSON, or Mesos offers the same."""
+    if "ports" in resources or resources.startswith("[") or ports == PortRanges.parse("31000-32000"):
+        return resources
+    return f"{resources};ports:{ports}"
 
 
 def displaced(site: SiteParameters) -> Iterator[tuple[Location, str]]:
-    """Yield each place of the file where a value would have no effect, and the entry that keeps its flag."""
-    for name in filter(_FLAG_ROLES.__contains__, site.as_found):
-        role, keeping = _FLAG_ROLES[name], site.as_found[name]
-        for field in FLAGS[role][name.partition(".")[2]]:
-            section, *rest = field.split(".")
-            if all(host.name in keeping for host in site.having(role)):
-                yield (section, *rest), name
-            for position, host in enumerate(site.hosts):
-                if host.name in keeping:
-                    yield ("hosts", position, "overrides", field), name
-                    yield ("hosts", position, *rest), name
+    """Yield each place of the file where a value would have no effect, and an entry that keeps its flag."""
+    for field in dict.fromkeys(FLAG_PARAMETERS):
+        names = [name for name, role in _FLAG_ROLES.items() if field in FLAGS[role][name.partition(".")[2]]]
+        if site.as_found.keys().isdisjoint(names):
+            continue
+        section, *rest = field.split(".")
+        is_used = False
+        for position, host in enumerate(site.hosts):
+            own = [name for name in names if _FLAG_ROLES[name] in host.roles]
+            if any(host.name not in site.as_found.get(name, {}) for name in own):
+                is_used = True
+            elif own:
+                yield ("hosts", position, "overrides", field), own[0]
+                yield ("hosts", position, *rest), own[0]
+        if not is_used:
+            yield (section, *rest), names[0]
 
 
 def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
     """Yield the place, the message and the hint of each entry that is not valid."""
-    roles = {host.name: host.roles for host in site.hosts}
+    site_hosts = {host.name: host for host in site.hosts}
     for name, values in site.as_found.items():
         role = _FLAG_ROLES.get(name)
         form = next((form for names, form in _VALUES.items() if re.fullmatch(names, name)), None)
@@ -92,11 +112,20 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
             continue
         for host, value in values.items():
             place = ("as_found", name, host)
-            if host not in roles:
+            if host not in site_hosts:
                 yield place, f"no host is called {host}", "rename or remove it here as under `hosts`"
-            elif role and role not in roles[host]:
+            elif role and role not in site_hosts[host].roles:
                 yield place, f"no effect, because {host} does not have the role {role}", "remove it"
             elif role and value and holds_secret(name, value):
                 yield place, "the value has a secret", "write a URL without credentials: zk_digest adds them"
+            elif role and (field := _other_znode(site, name, value)) and not site_hosts[host].read_only:
+                yield place, f"names another znode than {field}", "give both the znode on which the cluster runs"
             elif not (role and value is None) and not re.fullmatch(form or _ANY, value or ""):
                 yield place, f"not a value for {name}", "restore the value that `adopt` wrote, or remove it"
+
+
+def _other_znode(site: SiteParameters, name: str, value: str | None) -> str:
+    """Return the parameter with the path of a znode if the URL of an entry has another; otherwise an empty text."""
+    field = "marathon.zk_path" if name == "marathon.zk" else "mesos.zk_path"
+    url = re.fullmatch(r"zk://[^/]+(/.*?)/?", value or "")
+    return field if url and url[1] != site.value(field) else ""

@@ -304,7 +304,7 @@ def _conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> 
     return None
 
 
-@rule("as_found", "hosts")
+@rule("as_found", "hosts", "mesos.zk_path", "marathon.zk_path")
 def entries_as_found_are_valid(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     return as_found.violations(site)
 

@@ -100,8 +100,14 @@ def _host_path(text: str) -> str:
     return text
 
 
-def _lasting_path(text: str) -> str:
-    if any(text == scratch or text.startswith(f"{scratch}/") for scratch in ("/tmp", "/var/tmp")):
+def is_scratch(path: str) -> bool:
+    """Return whether systemd-tmpfiles cleans a directory."""
+    return f"{path}/".startswith(("/tmp/", "/var/tmp/"))
+
+
+def _lasting_path(text: str, info: ValidationInfo) -> str:
+    found = getattr(info.context, "data", {}).get("as_found")
+    if is_scratch(text) and not (isinstance(found, dict) and f"data in {text}" in found):
         raise refusal(
             f"systemd-tmpfiles removes files from {text!r} after some days without use",
             "choose a permanent directory, for instance below /var/lib",

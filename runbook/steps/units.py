@@ -123,8 +123,12 @@ class PackagedUnit(ReportOnlyStep):
         everything = replace(self, allowed=()).differences(host)
         found = [name.removeprefix(prefix) for name in host.as_found.entries if name.startswith(prefix)]
         differences = {f"no longer as found: {text}": "" for text in found if text not in everything}
+        fragment = (host.value(Unit(self.unit)) or NO_UNIT).fragment
         for text, diff in everything.items():
-            if diff and host.as_found.accepts(prefix + text, f"checksum {sha256(diff.encode())[:12]}"):
+            content = diff
+            if fragment and " shadows " in text:  # its diff would change with the package
+                content = "".join(file.added for file in UnitFile.all_of(host, [fragment]))
+            if content and host.as_found.accepts(prefix + text, f"checksum {sha256(content.encode())[:12]}"):
                 continue
             if text in found:
                 differences[f"edited since it was found: {text}"] = diff

@@ -30,6 +30,8 @@ pytestmark = pytest.mark.long(part="layouts")
 
 FIRST_HOST = {"ansible": "node1", "puppet": "node2", "chef": "node3", "debian": "node1", "containers": "node2"}
 """The node whose address `adopt` is given."""
+NOT_COMPARED = {"debian": 3, "containers": 3}
+"""The exit status of `adopt` where a host is read-only."""
 
 taken_over = pytest.mark.layouts("ansible", "puppet", "chef")
 """With RPM and systemd on every node, all chapters apply."""
@@ -140,7 +142,7 @@ def workstation(
     inspector: Inspector, before: Inventory, lab: Lab, tmp_path_factory: pytest.TempPathFactory
 ) -> Workstation:
     name = inspector.layout.name
-    return Workstation.adopting(lab, FIRST_HOST[name], tmp_path_factory.mktemp(name))
+    return Workstation.adopting(lab, FIRST_HOST[name], tmp_path_factory.mktemp(name), NOT_COMPARED.get(name, 0))
 
 
 @pytest.fixture(scope="module")
@@ -409,7 +411,9 @@ changeable = pytest.mark.layouts("ansible", "puppet", "chef", "debian")
 @pytest.fixture(scope="module")
 def operator(inspector: Inspector, lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Workstation:
     """A workstation that has adopted the cluster as the earlier tests have left it."""
-    return Workstation.adopting(lab, "node1", tmp_path_factory.mktemp("operator"))
+    return Workstation.adopting(
+        lab, "node1", tmp_path_factory.mktemp("operator"), NOT_COMPARED.get(inspector.layout.name, 0)
+    )
 
 
 def with_systemd(inspector: Inspector, count: int = 3) -> list[str]:

@@ -22,8 +22,8 @@ class Workstation:
     environment: dict[str, str] = field(repr=False)
 
     @classmethod
-    def adopting(cls, lab: Lab, node: str, directory: Path) -> Workstation:
-        """Return a workstation with `shop.yml`, as `adopt` writes it from this node on."""
+    def adopting(cls, lab: Lab, node: str, directory: Path, status: int = 0) -> Workstation:
+        """Return a workstation with `shop.yml`, as `adopt` writes it from this node on, and ends with `status`."""
         files = lab.directory
         passwords = {
             "RUNBOOK_MYSQL_PASSWORD": files.mysql_password.read_text().strip(),
@@ -31,7 +31,7 @@ class Workstation:
         }
         workstation = cls(directory, os.environ | passwords)
         access = "--ssh-config", "none", "--key", files.user_key, "--known-hosts", files.known_hosts
-        workstation.run("adopt", lab.node(node).address, *access, "--to", "shop.yml")
+        workstation.run("adopt", lab.node(node).address, *access, "--to", "shop.yml", statuses=(status,))
         return workstation
 
     def run(self, *words: str | Path, statuses: tuple[int, ...] = (0,)) -> str:

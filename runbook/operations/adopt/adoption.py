@@ -28,6 +28,7 @@ from runbook.remote.modes import Mode
 from runbook.services.overview.host_report import has_loopback_as_found
 from runbook.site import ROLES, Role, Site
 from runbook.site.as_found import FLAG_PARAMETERS
+from runbook.site.overrides import OVERRIDABLE
 
 NOT_COMPARED = "not compared with the parameters"
 ENTRIES = ("apps", "artifacts", "images")
@@ -161,13 +162,21 @@ def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
                 message = f"the cluster cannot be described: {causes}"
                 raise RunbookError(message, "write the parameters by hand: `runbook init` has an example") from error
             for problem in removed:
-                evidence = f"{problem.field}: {problem.message}"
-                if own := re.match(r"hosts\[(\d+)\]\.overrides\.(zookeeper\..*|\w+\.version)", problem.field):
-                    draft.mark_read_only(draft.hosts[int(own[1])].name, f"{own[2]}: {problem.message}")
-                if not any(
-                    name.removeprefix("mesos.") in problem.field for name in FLAG_PARAMETERS
-                ):  # `as_found` gets these
-                    draft.findings.append(Finding("", "a value that parameters cannot express", evidence, problem.hint))
+                _report_removal(draft, problem)
+
+
+def _report_removal(draft: Draft, problem: Problem) -> None:
+    """Name a value that was removed. Hosts on which its default would then apply become read-only."""
+    if any(name.removeprefix("mesos.") in problem.field for name in FLAG_PARAMETERS):
+        return  # `as_found` gets the flag
+    evidence = f"{problem.field}: {problem.message}"
+    draft.findings.append(Finding("", "a value that parameters cannot express", evidence, problem.hint))
+    if own := re.match(r"hosts\[(\d+)\]\.overrides\.(zookeeper\..*|\w+\.version)", problem.field):
+        draft.mark_read_only(draft.hosts[int(own[1])].name, f"{own[2]}: {problem.message}")
+    elif re.fullmatch(r"zookeeper\.\w+|\w+\.version", problem.field):
+        for host in draft.hosts:
+            if set(host.roles).intersection(OVERRIDABLE.get(problem.field, ())):
+                draft.mark_read_only(host.name, evidence)
 
 
 def _removed_cause(data: Section, problem: Problem) -> bool:

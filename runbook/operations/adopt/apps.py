@@ -27,6 +27,9 @@ from runbook.site.mysql_definition import placeholders
 
 ASSIGNED = range(10_000, 20_001)
 """The service ports that Marathon assigns (local_port_min, local_port_max)."""
+MYSQL_LEFT_OUT = "6: MySQL is not in the parameters, and is not backed up"
+_DISTINCTIVE = 7
+"""The length from which on a secret is recognised by its value alone. `secret` and `mysql` are shorter."""
 
 _DEFAULTS: Mapping[str, Any] = {
     "backoffFactor": 1.15,
@@ -63,12 +66,13 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
     result = AdoptedApps(improvements={"mysql_password_files": False, "mysql_health_check": False})
     variables = {"RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD"}
     database = mysql_id(running)
+    known = {text for app in running for place, text in _secrets(definition_of(app)) if place[0] == "env"}
     for app in running:
         name = app["id"].strip("/")
         if is_temporary(app):
             continue
         if app["id"] == database:
-            _add_mysql(result, app, slaves, variables)
+            _add_mysql(result, app, slaves, variables, known)
             continue
         if as_app.is_registry(app):
             evidence = f"the registry {app['id']} is under `apps`, and its images are not backed up"
@@ -80,7 +84,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
         if database is None and name.partition("/")[0] == MYSQL:
             result.mysql = {"app": f"runbook-{MYSQL}"}  # the default id of chapter 6 is taken
         definition = definition_of(app)
-        if _refer_to_secrets(result, name, definition, variables):
+        if _refer_to_secrets(result, name, definition, variables, known):
             result.apps[name] = definition
     return result
 
@@ -91,27 +95,29 @@ def omitted_pods(pods: Sequence[App]) -> list[Finding]:
     return [Finding("", "a pod is not in the parameters", pod["id"], hint, Severity.WARNING) for pod in pods]
 
 
-def _add_mysql(result: AdoptedApps, app: App, slaves: Mapping[str, str], variables: set[str]) -> None:
+def _add_mysql(result: AdoptedApps, app: App, slaves: Mapping[str, str], variables: set[str], known: set[str]) -> None:
     mysql, name = AdoptedMySql.of(app, definition_of(app), slaves), app["id"].strip("/")
-    can_log_in = all(map(_can_be_referenced, mysql.secrets.values()))
-    if not (can_log_in and _refer_to_secrets(result, name, mysql.section.get("definition", {}), variables)):
-        cause = "6: MySQL is not in the parameters, and is not backed up"
-        hint = f"give it secrets of one line and at least {SHORTEST} characters, then run `adopt` again"
-        result.findings.append(Finding("", cause, f"{name} has a secret that cannot be masked", hint))
+    evidence = f"{name} has a secret that cannot be masked"
+    hint = f"give it secrets of one line and at least {SHORTEST} characters, then run `adopt` again"
+    if not _refer_to_secrets(result, name, mysql.section.get("definition", {}), variables, known):
+        result.findings.append(Finding("", MYSQL_LEFT_OUT, evidence, hint))
         return
+    if not all(map(_can_be_referenced, mysql.secrets.values())):  # the section stays: no backup may omit MySQL silently
+        result.findings.append(Finding("", "6: commands that need this password of MySQL will fail", evidence, hint))
     result.mysql, result.improvements = mysql.section, mysql.improvements
     result.secrets |= mysql.secrets
     result.images[MYSQL] = image_of(app)
     result.findings += risks(app, slaves)
 
 
-def _refer_to_secrets(result: AdoptedApps, name: str, definition: App, variables: set[str]) -> bool:
+def _refer_to_secrets(result: AdoptedApps, name: str, definition: App, variables: set[str], known: set[str]) -> bool:
     """Put a reference in place of each text that has a secret, and return whether that is possible.
 
-    `variables`: the names used so far.
+    `variables`: the names used so far. `known`: the secrets in the variables of all apps.
     """
     of_parameters = dict(placeholders(definition))
-    found = {place: text for place, text in _secrets(definition) if place not in of_parameters}
+    texts = (*_secrets(definition), *_repetitions(definition, known))
+    found = {place: text for place, text in texts if place not in of_parameters}
     if unfit := [_dotted(place) for place, text in found.items() if not _can_be_referenced(text)]:
         hint = f"give the app secrets of one line and at least {SHORTEST} characters, then add it to the parameters"
         result.findings.append(_readable(name, f"{', '.join(unfit)}; the app is not in the parameters", hint))
@@ -197,6 +203,26 @@ def _secrets(definition: App) -> Iterator[tuple[Place, str]]:
             yield ("env", name), value
     others = {name: value for name, value in definition.items() if name not in ("env", "secrets")}
     yield from _masked_texts(others, mask_data(others), (), names_of_secrets(definition))
+
+
+def _repetitions(definition: App, known: set[str]) -> Iterator[tuple[Place, str]]:
+    """Yield the commands, variables and labels that contain a `known` secret. A short one may be an ordinary word."""
+    distinctive = [secret for secret in known if len(secret) >= _DISTINCTIVE]
+    for name in ("cmd", "args", "env", "labels", "healthChecks"):
+        for place, text in _texts(definition.get(name), (name,)):
+            if place[-1] != "secret" and any(secret in text for secret in distinctive):
+                yield place, text
+
+
+def _texts(value: Any, place: Place) -> Iterator[tuple[Place, str]]:
+    if isinstance(value, str):
+        yield place, value
+    elif isinstance(value, dict):
+        for name, inner in value.items():
+            yield from _texts(inner, (*place, name))
+    elif isinstance(value, list):
+        for position, inner in enumerate(value):
+            yield from _texts(inner, (*place, position))
 
 
 def _masked_texts(value: Any, masked: Any, place: Place, names: frozenset[str]) -> Iterator[tuple[Place, str]]:

@@ -16,15 +16,32 @@ from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.writing import is_satisfied, seen_from
 from runbook.services.marathon import steps as marathon
 from runbook.services.mesos.configuration import desired_master, desired_slave
-from runbook.site import HostParameters, Site
-from runbook.site.as_found import FLAGS, displaced, flag_entry, found_on
+from runbook.services.mesos.wrapper import DEFAULT_PORTS, same_value
+from runbook.site import HostParameters, Role, Site
+from runbook.site.as_found import FLAGS, displaced, flag_entry, found_on, with_ports
 from runbook.site.declared import DaemonRole
+from runbook.site.ports import PortRanges
+from runbook.site.values import is_scratch
+
+UNDO = "the parameters have the running value: undo that edit, or read the plan before an apply"
+"""The hint for a setting with a parameter of its own that waits for a restart."""
 
 _RISKS = {
+    "data in ": ("systemd-tmpfiles removes old files from a data directory", "make a backup, then move the directory"),
     "time of ": ("a file is newer than its daemon", "review the file: the daemon's next start activates it"),
     "enablement of ": ("a reboot would change which daemons run", "remove that entry from as_found, and apply"),
 }
 """The cause and the hint for entries that deserve a warning, by the beginning of their names."""
+
+
+def keep_scratch_directories(draft: Draft) -> None:
+    """Let the parameters name a data directory below /tmp, where they are otherwise refused."""
+    roles: tuple[Role, ...] = ("zookeeper", "registry")
+    for role in roles:
+        path = draft.data.get(role, {}).get("data_dir", "")
+        if is_scratch(path):
+            for host in draft.having(role):
+                _add(draft, f"data in {path}", host, role)
 
 
 def keep_flags(draft: Draft, site: Site) -> None:
@@ -39,11 +56,13 @@ def keep_flags(draft: Draft, site: Site) -> None:
             flags = seen_from(site, parameters, flags)
             for name, setting in desired.items():
                 if not (parameters.read_only or is_satisfied(name, setting, flags)):
-                    _add(draft, flag_entry(role, name), host.name, _in_force(flags, name))
+                    value = _in_force(flags, name)
+                    if value and name == "resources":
+                        value = _without_ports(value, site.on(parameters).mesos.slave.ports)
+                    _add(draft, flag_entry(role, name), host.name, value)
             if waiting := _waiting(flags):
                 evidence = f"{role}: the next start changes {', '.join(waiting)}"
-                hint = "the parameters have the running value: undo that edit, or read the plan before an apply"
-                draft.findings.append(Finding(host.name, "a setting is not in force", evidence, hint, Severity.WARNING))
+                draft.findings.append(Finding(host.name, "a setting is not in force", evidence, UNDO, Severity.WARNING))
 
 
 def drop_displaced(draft: Draft, site: Site) -> None:
@@ -112,6 +131,15 @@ def _in_force(flags: Flags, name: str) -> str | None:
     if not running or (name not in flags.upcoming and flags.next_value(name) == running):
         return None
     return without_digest(running)
+
+
+def _without_ports(resources: str, ports: PortRanges) -> str:
+    """Return resources without their ports if `mesos.slave.ports` has those. That parameter then keeps its effect."""
+    others = [entry for entry in resources.split(";") if not entry.strip().startswith("ports")]
+    for text in (";".join(others), resources):
+        if text and same_value("resources", with_ports(text, ports), resources):
+            return text
+    return resources if "ports" in resources else f"{resources};{DEFAULT_PORTS}"
 
 
 def _waiting(flags: Flags) -> list[str]:

@@ -9,7 +9,8 @@ import posixpath
 import re
 from collections.abc import Iterable, Mapping
 
-from runbook.findings import Finding
+from runbook.findings import Finding, Severity
+from runbook.operations.adopt.as_found import UNDO
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, most_common, needs_allow_even
 from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.survey import HostSurvey, host_port, number
@@ -31,6 +32,12 @@ def zookeeper(draft: Draft) -> Section:
         # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
         known = (host for host, config in configs.items() if key in config.values or members[host].conf_dir)
         values = {host: configs[host].values.get(key, str(default)) for host in known}
+        for host, written in values.items():
+            report = members[host].report
+            if report and report.flags.get(key, written) != written:
+                values[host] = report.flags[key]
+                evidence = f"zookeeper: the next start changes {key}"
+                draft.findings.append(Finding(host, "a setting is not in force", evidence, UNDO, Severity.WARNING))
         if key == "clientPort":
             values = {host: host_port(members[host].process, port) for host, port in values.items()}
         return draft.common(f"zookeeper.{name}", {host: number(text) for host, text in values.items()})

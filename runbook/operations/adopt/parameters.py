@@ -15,6 +15,7 @@ from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Severity
 from runbook.images import UNKNOWN_SHA256
 from runbook.operations.adopt import apps, containers
+from runbook.operations.adopt.as_found import keep_scratch_directories
 from runbook.operations.adopt.declared import declare
 from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
 from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, most_common, without_defaults
@@ -77,6 +78,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     if adopted.images:
         draft.data["mysql"] = _mysql(adopted.mysql, draft.data.get("mysql", {}))
     draft.data.setdefault("improvements", {}).update(adopted.improvements)
+    keep_scratch_directories(draft)
     _note_secrets(draft)
     return draft
 

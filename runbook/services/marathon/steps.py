@@ -140,7 +140,11 @@ def start_steps(
 
     Raises StepFailed if the settings cannot be put in force.
     """
-    edits = edits_for({**desired(site, host), **flags.declared}, flags)
+    own = desired(site, host)
+    for name, url in (("master", site.mesos_zk), ("zk", site.marathon_zk)):
+        if own[name] is None:  # as found: the start script derives it
+            ZnodeFlag(flags, name, url).require_same(changes=False)
+    edits = edits_for({**own, **flags.declared}, flags)
     daemon = replace(service(site, host, hosts, edits), awaits_mesos=awaits_mesos)
     return *written(site, edits, flags), *drift(site, flags), daemon
 

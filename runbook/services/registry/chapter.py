@@ -308,7 +308,11 @@ class RegistryChapter(ChapterWithApps):
 
     def _container_steps(self) -> tuple[Step, ...]:
         access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
-        return *steps.container_steps(self.site, self.certificate), access
+        certificate = self.certificate
+        if certificate and self.site.as_found:
+            keeping = self.members.examine_checked(lambda host: steps.keeps_own_files(self.site, host))
+            certificate = None if any(keeping.values()) else certificate
+        return *steps.container_steps(self.site, certificate), access
 
     @property
     def _version_probe(self) -> str:

@@ -65,6 +65,7 @@ from runbook.services.registry.trust import (
 from runbook.site import Site
 from runbook.steps import Absent, Directory, EditedFile, File
 from runbook.steps.container_host import named_container
+from runbook.steps.container_options import mounts
 from runbook.steps.containers import RECREATE
 from runbook.steps.files import CONTENT_CAP
 from runbook.steps.images import NO_DOCKER, Image, once_docker_answers
@@ -115,13 +116,21 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
 
 def container_steps(site: Site, certificate: Certificate | None) -> tuple[Step, ...]:
     """Return the steps that run the registry: its files (for TLS), its container, and a restart if files changed."""
-    keeps_its_own = f"container {site.registry.container}: volume {FILES}" in site.as_found
-    files = _files(site, certificate) if certificate and not keeps_its_own else ()
+    files = _files(site, certificate) if certificate else ()
     paths = tuple(step.path for step in files if isinstance(step, File | Htpasswd))
     restart = (RestartIfFilesNewer(site.registry.container, paths, site.registry.data_dir),) if paths else ()
     # SELinux labels, set after the files, because a new file gets the default label of its directory
     labels = (*((ContainerDirectory(FILES, paths),) if paths else ()), ContainerDirectory(site.registry.data_dir))
     return (*files, *labels, container(site), *restart)
+
+
+def keeps_own_files(site: Site, host: HostFacts) -> bool:
+    """Return whether the container that was found with its certificate elsewhere is still there. Raises FactUnknown."""
+    name = site.registry.container
+    if f"container {name}: volume {FILES}" not in host.as_found.entries or not isinstance(host[DockerInfo()], Found):
+        return False
+    found = named_container(host, name)
+    return found is not None and all(mount.destination != FILES for mount in mounts(found.inspected))
 
 
 def _files(site: Site, certificate: Certificate) -> tuple[Step, ...]:

@@ -21,6 +21,7 @@ from runbook.services.zookeeper.running import (
     running_members,
 )
 from runbook.site import HostParameters, Site
+from runbook.site.as_found import found_on
 from runbook.steps.services import pending_paths
 
 
@@ -74,7 +75,10 @@ class MemberGuard:
         shown, missing = running[host], []
         if shown.problem:
             return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host")
-        if myid_path(site) not in pending and shown.myid != str(member.myid):
+        if len(self._members) == 1 and shown.config.values and not shown.config.servers and self._ran_alone(member):
+            return CheckOutcome(True, "it runs alone, as it was found")
+        needs_id = len(self._members) > 1 or f"file {myid_path(site)}" not in found_on(site, host)
+        if needs_id and myid_path(site) not in pending and shown.myid != str(member.myid):
             missing.append(f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}")
         differences = member_differences(
             shown.config.servers, server_lines(site), site.zookeeper.client_port, shown.config.machine
@@ -89,6 +93,9 @@ class MemberGuard:
         except StepFailed as error:
             return CheckOutcome(False, error.message, hint=error.hint, final=True)
         return CheckOutcome(True, f"it is server.{member.myid}, and its list cannot split the ensemble")
+
+    def _ran_alone(self, member: HostParameters) -> bool:
+        return f"zoo.cfg: server.{member.myid}" in found_on(self.site, member.name)
 
     def can_spare(self, host: str, *, starts: bool = False) -> CheckOutcome:
         """Check that the others keep their quorum and their data, by what the members and their hosts report.

@@ -171,6 +171,8 @@ class Settings(EditedFile):
         def stays(key: str, value: str) -> bool:
             if not content or key in right or config.values.get(key, value) != value:
                 return False
+            if key in ("initLimit", "syncLimit") and key not in config.values and len(self.members) > 1:
+                return False  # an ensemble does not start without them (QuorumPeerConfig)
             current = "repeated or in another spelling" if key in config.values else "not set"
             return host.as_found.accepts_instead(f"zoo.cfg: {key}", current, value)
 

@@ -132,6 +132,8 @@ class DrawnCluster:
     def _zookeeper(self, model: ModelHost, address: str) -> None:
         home = self._draw("home", "/opt/zookeeper", "/usr/lib/zookeeper")
         data = self._draw("dataDir", "/var/lib/zookeeper", "/data/zk")
+        if self.seed % 5 == 4:
+            data = "/tmp/zookeeper"  # as in zoo_sample.cfg
         lines = [
             f"dataDir={data}",
             self._draw("clientPort", "clientPort=2181", "clientPort = 2181", "clientPort=2181\nclientPort=2181"),

@@ -114,3 +114,11 @@ def test_a_registry_among_the_apps_is_named_with_the_way_to_save_it() -> None:
     (finding,) = result.findings
     assert list(result.apps) == ["hub"]
     assert "add /hub to backups.data" in finding.hint
+
+
+def test_a_secret_is_recognised_wherever_it_is_repeated(tmp_path: Path) -> None:
+    check = {"protocol": "COMMAND", "command": {"value": "clustercheck root amber-otter-7"}}
+    other = {"id": "/other", "env": {"SOURCE": "root:amber-otter-7@(db)/"}, "healthChecks": [check]}
+    site = loaded([in_11(SHOP | other), in_11(SHOP | {"env": {"DB_PASSWORD": "amber-otter-7"}})], tmp_path)
+    assert len(site.apps) == 2
+    assert "amber-otter-7" not in (tmp_path / "mine.yml").read_text(encoding="utf-8")

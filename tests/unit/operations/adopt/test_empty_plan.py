@@ -31,6 +31,8 @@ from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
 from runbook.services.zookeeper.chapter import ZooKeeper
+from runbook.services.zookeeper.guard import MemberGuard
+from runbook.services.zookeeper.steps import settings
 from runbook.site import Site
 
 PATH = Path("/srv/test.yml")
@@ -175,6 +177,7 @@ def test_a_parameter_that_an_entry_displaces_is_named(adopt, cluster: DrawnClust
     ("entry", "message"),
     [
         ("mesos_slave.resourses: {a: x}", "no step has a value of this name"),
+        ("mesos_master.zk: {a: 'zk://a:2181/other'}", "names another znode than mesos.zk_path"),
         ("mode of /etc: {b: '755'}", "no host is called b"),
         ("mode of /etc: {a: u+x}", "not a value for mode of /etc"),
         ("owner of /etc: {a: null}", "not a value for owner of /etc"),
@@ -187,3 +190,19 @@ def test_a_wrong_entry_is_refused(entry: str, message: str) -> None:
     with pytest.raises(ParameterError) as error:
         Site.parse(f"name: test\nhosts: [{host}]\nas_found:\n  {entry}\n", PATH)
     assert (4, message) in [(problem.line, problem.message) for problem in error.value.problems]
+
+
+def test_ports_can_change_beside_reservations(adopt, cluster: DrawnCluster) -> None:
+    adopted = adopt(cluster)
+    node = next(host for host in adopted.data["hosts"] if host["name"] == "node1")
+    node.setdefault("overrides", {})["mesos.slave.ports"] = "31000-31500"
+    assert f"+{RESERVED};ports:[31000-31500]\n" in adopted.differences()["node1", f"file {RESOURCES}"]
+
+
+def test_a_member_alone_may_start_and_gets_its_limits_when_others_join(adopt, cluster: DrawnCluster) -> None:
+    adopted = adopt(cluster)
+    assert MemberGuard(adopted.site).may_run("node1", frozenset()).holds
+    adopted.data["hosts"] += [{"name": f"n{n}", "address": f"198.51.100.{n}", "roles": ["zookeeper"]} for n in (21, 22)]
+    site = adopted.site
+    edit, _ = Hosts.of(site).only("node1").apply(settings(site, site.host("node1")))
+    assert {"+initLimit=10", "+syncLimit=5"} <= set(edit.diff.splitlines())
