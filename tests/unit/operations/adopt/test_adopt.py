@@ -93,7 +93,8 @@ def read(site: Site, running: list[dict[str, Any]] | None = None, **changes: Edi
 
 @pytest.mark.parametrize("text", [DEFAULTS, OTHERS], ids=["defaults", "everything else"])
 def test_parameters_are_read_back_from_the_hosts_they_made(text: str) -> None:
-    site = Site.parse(text + IMAGES + "improvements: {libprocess_ip: true, drills: false}", PATH)
+    more = "" if "mysql:" in text else "mysql: {host: node1}\n"
+    site = Site.parse(text + IMAGES + more + "improvements: {libprocess_ip: true, drills: false}", PATH)
     draft = read(site)
     written, adopted_site = accepted(draft, PATH)
     assert adopted_site.to_json() == site.to_json()
