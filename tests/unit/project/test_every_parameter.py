@@ -37,8 +37,10 @@ from runbook.remote.ssh.login import Login
 from runbook.rollout.locks import ensemble_lock
 from runbook.secrets import Secret
 from runbook.services.common.daemon.protection import Protection
+from runbook.services.common.drills import why_off
 from runbook.services.marathon.apps import app_of
 from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.chapter import MesosMasters
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.overview import Overview, preflight
 from runbook.services.registry.certificate import Certificate
@@ -153,6 +155,14 @@ def foreign_settings(site: Site) -> object:
     chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="", problem="")
     with patch.multiple(chapter, hosts=MagicMock(), _running_members=lambda: {"node1": member}):
         return chapter._foreign()
+
+
+@of_site
+def log_files(site: Site) -> object:
+    """The calls that section 2.2.7 makes to the hosts."""
+    hosts = MagicMock(site=site, mode=Mode.PLAN)
+    MesosMasters.included(hosts).syslog()
+    return [name for name, _, _ in hosts.mock_calls]
 
 
 @of_site
@@ -371,6 +381,12 @@ CASES: dict[str, Case] = {
     "open_ports": Case("8000-8100", loading),
     **of_steps("images.other", tag="other:2", file="moved.tar", sha256=ONE),
     **of_steps("artifacts.marathon", file="moved.rpm", sha256=ONE),
+    "improvements.log_rotation": Case(False, log_files),
+    "improvements.libprocess_ip": Case(False),
+    "improvements.mysql_password_files": Case(False, apps),
+    "improvements.mysql_health_check": Case(False, apps),
+    "improvements.drills": Case(False, of_site(lambda site: why_off(site, is_requested=False))),
+    "as_found": Case({"mesos_slave.work_dir": {"node1": "/tmp/slave"}}),
     "software": Case("software"),
     "apps": Case({"shop": {"cmd": "true"}}, apps),
     "app_files": Case(["shop.json"], apps),
