@@ -232,6 +232,17 @@ apps:
 # More apps, in the files that you already have: files, directories or globs, for instance [apps, ../shop/*.json].
 app_files: []
 
+# What the runbook adds to the document. docs/reference/parameters.md has the gain and the cost of each.
+improvements:
+  log_rotation: true
+  libprocess_ip: null # true: also where another script than the package's starts Marathon
+  mysql_password_files: true
+  mysql_health_check: true
+  drills: true
+
+# What `adopt` found on the hosts and no parameter expresses (docs/reference/adoption.md).
+as_found: {}
+
 # The defaults of `runbook backup`, `runbook restore` and the daily check. Options of a command take precedence.
 backups:
   store: null # the directory of the backups on this machine, for instance /srv/backups

@@ -9,9 +9,10 @@ from runbook.site.schema import ImprovementParameters
 
 def improvements(draft: Draft) -> dict[str, bool]:
     """Return all switches. Those of MySQL are taken from the data."""
-    rules = [host.survey.rules for host in draft.hosts if host.survey and syslog.ROLES.intersection(host.roles)]
+    hosts = [host for host in draft.hosts if not draft.entry(host.name).get("read_only")]
+    rules = [host.survey.rules for host in hosts if host.survey and syslog.ROLES.intersection(host.roles)]
     rotating = [any(text.startswith(syslog.HEADER) for text in files.values()) for files in rules]
-    announcing = [daemon.variable("LIBPROCESS_IP") for daemon in draft.daemons("marathon").values() if daemon.flags]
+    announcing = [host.daemon("marathon").variable("LIBPROCESS_IP") for host in hosts if "marathon" in host.roles]
     return {
         **dict.fromkeys(ImprovementParameters.model_fields, False),
         **draft.data.get("improvements", {}),

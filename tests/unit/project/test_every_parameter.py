@@ -31,6 +31,7 @@ from runbook.operations.backup.arguments import BackupSource
 from runbook.operations.backup.saving import BackUp
 from runbook.records import notification
 from runbook.remote.gates.approval import Approval
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.login import Login
@@ -153,7 +154,8 @@ def versions(site: Site) -> object:
 @of_site
 def foreign_settings(site: Site) -> object:
     chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="", problem="")
-    with patch.multiple(chapter, hosts=MagicMock(), _running_members=lambda: {"node1": member}):
+    no_files = patch.object(Hosts, "examine", return_value={})
+    with no_files, patch.object(chapter, "_running_members", return_value={"node1": member}):
         return chapter._foreign()
 
 
@@ -387,6 +389,8 @@ CASES: dict[str, Case] = {
     "improvements.mysql_health_check": Case(False, apps),
     "improvements.drills": Case(False, of_site(lambda site: why_off(site, is_requested=False))),
     "as_found": Case({"mesos_slave.work_dir": {"node1": "/tmp/slave"}}),
+    "hosts.0.overrides": Case({"mesos.slave.work_dir": "/srv/slave"}),
+    "hosts.0.read_only": Case(True, of_site(lambda site: [host.name for host in Hosts.of(site).selected()])),
     "software": Case("software"),
     "apps": Case({"shop": {"cmd": "true"}}, apps),
     "app_files": Case(["shop.json"], apps),
