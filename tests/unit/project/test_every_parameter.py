@@ -155,7 +155,7 @@ def versions(site: Site) -> object:
 def foreign_settings(site: Site) -> object:
     chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="", problem="")
     no_files = patch.object(Hosts, "examine", return_value={})
-    with no_files, patch.object(chapter, "_running_members", return_value={"node1": member}):
+    with no_files, patch("runbook.services.zookeeper.chapter.running_members", return_value={"node1": member}):
         return chapter._foreign()
 
 
