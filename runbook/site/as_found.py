@@ -107,7 +107,8 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
         role = _FLAG_ROLES.get(name)
         form = next((form for names, form in _VALUES.items() if re.fullmatch(names, name)), None)
         if role is None and form is None:
-            hint = did_you_mean(name, _FLAG_ROLES) or "restore the name that `adopt` wrote, or remove the entry"
+            similar = "" if " " in name else did_you_mean(name, _FLAG_ROLES)
+            hint = similar or "restore the name that `adopt` wrote, or remove the entry"
             yield ("as_found", name), "no step has a value of this name", hint
             continue
         for host, value in values.items():

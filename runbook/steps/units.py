@@ -250,6 +250,8 @@ class SafePaths(StateStep):
         for file in self._files(host):
             current = {"mode": f"{file.mode:o}", "owner": file.owner}
             safe = {"mode": f"{file.mode & ~0o022:o}", "owner": file.owner if file.owner in owners else "root"}
+            if not file.mode & 0o004:  # no difference, but `adopt` records it: opening the path later is drift
+                host.as_found.accepts(f"mode of {file.path}", current["mode"])
             for name, desired in host.as_found.attributes(file.path, current, safe).items():
                 differences[f"{name} of {file.path}"] = (current[name], desired)
         return differences

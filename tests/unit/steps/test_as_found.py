@@ -15,6 +15,7 @@ from runbook.remote.engine.step import Change, Step
 from runbook.services.common.daemon.protection import url_file
 from runbook.steps import File, Service
 from runbook.steps.containers import ServiceContainer
+from runbook.steps.units import SafePaths
 
 
 def plan(host: ModelHost, step: Step, as_found: AsFound, *pending: str) -> Change | None:
@@ -36,6 +37,12 @@ def test_new_content_keeps_mode_and_owner() -> None:
     host, new = ModelHost().write("/etc/a", "1", mode=0o640, owner="mesos"), File("/etc/a", "2")
     script = new.script(plan(host, new, adopted(host, File("/etc/a", "1"))))
     assert 'chown mesos:root "$t"\nchmod 0640 "$t"' in script
+
+
+def test_a_private_path_that_was_opened_is_closed_again() -> None:
+    host, step = ModelHost().mkdir("/etc/a", 0o750), SafePaths("a", ("/etc/a",))
+    as_found = adopted(host, step)
+    assert step.script(plan(host.mkdir("/etc/a", 0o755), step, as_found)) == "set -e\nchmod 00750 /etc/a\n"
 
 
 def test_a_link_stays_but_is_never_written_through() -> None:
