@@ -11,6 +11,7 @@ import os
 import re
 import tarfile
 from collections.abc import Iterator
+from dataclasses import replace
 from operator import attrgetter
 from pathlib import Path
 
@@ -146,6 +147,17 @@ def workstation(
 
 
 @pytest.fixture(scope="module")
+def unmarked(workstation: Workstation, tmp_path_factory: pytest.TempPathFactory) -> Workstation:
+    """A workstation whose `shop.yml` has no `read_only`, like the files of earlier releases."""
+    other = replace(workstation, directory=tmp_path_factory.mktemp("unmarked"))
+    text, count = re.subn(r"(?m)^ +read_only: true.*\n", "", (workstation.directory / "shop.yml").read_text())
+    assert count
+    (other.directory / "shop.yml").write_text(text)
+    (other.directory / "store").symlink_to(workstation.directory / "store")
+    return other
+
+
+@pytest.fixture(scope="module")
 def backup(workstation: Workstation) -> Path:
     """The record of a backup into `store`."""
     return workstation.record("backup", "backup", "make", "shop.yml", "--to", "store", "--unencrypted")
@@ -271,10 +283,8 @@ def test_the_backup_names_the_packages_that_it_cannot_save(workstation: Workstat
 
 
 @on_debian
-def test_verify_judges_the_daemons_of_systemd_only(workstation: Workstation) -> None:
-    record = workstation.record(
-        "verify", "rollout", "shop.yml", "--mode", "verify", "--chapters", "0-5", statuses=(0, 3)
-    )
+def test_verify_judges_the_daemons_of_systemd_only(unmarked: Workstation) -> None:
+    record = unmarked.record("verify", "rollout", "shop.yml", "--mode", "verify", "--chapters", "0-5", statuses=(0, 3))
     steps = Journal.of(record).steps()
     assert steps["node1", "rpm marathon"]["status"] == "ok"
     for daemon in ("zookeeper", "mesos-master", "mesos-slave", "docker"):
@@ -285,28 +295,29 @@ def test_verify_judges_the_daemons_of_systemd_only(workstation: Workstation) -> 
 
 @on_debian
 def test_upgrades_and_changes_without_systemd_are_refused(
-    workstation: Workstation, before: Inventory, inspector: Inspector
+    unmarked: Workstation, before: Inventory, inspector: Inspector
 ) -> None:
     apply = "--mode", "apply", "--yes"
-    upgrade = workstation.edited("upgrade", "mesos", version="0.28.2-2.0.27.debian81")
-    change = workstation.edited("change", "zookeeper", init_limit=20)
+    upgrade = unmarked.edited("upgrade", "mesos", version="0.28.2-2.0.27.debian81")
+    change = unmarked.edited("change", "zookeeper", init_limit=20)
     refusals = {
         "upgrade": (("rollout", upgrade, "--chapters", "2", *WITH_SYSTEMD), "installs only with RPM"),
         "change": (("rollout", change, "--chapters", "1"), "does not run systemd"),
         "drain": (("operate", "drain_slaves", "shop.yml", "-p", "hosts=node1,node3"), "does not run systemd"),
     }
     for name, (words, cause) in refusals.items():
-        record = workstation.record(name, *words, *apply, statuses=(1,))
+        record = unmarked.record(name, *words, *apply, statuses=(1,))
         assert cause in (record / "journal.jsonl").read_text()
     assert inspector.inventory() == before
 
 
 @on_debian
 def test_the_members_with_systemd_restart_with_a_new_setting(
-    workstation: Workstation, before: Inventory, inspector: Inspector
+    workstation: Workstation, before: Inventory, inspector: Inspector, lab: Lab, ask: Ask
 ) -> None:
+    ask(lab.node("node1"), "systemctl daemon-reload")  # it generates the unit of the init script again
     change = workstation.edited("change", "zookeeper", init_limit=20)
-    workstation.record("restart", "rollout", change, "--mode", "apply", "--yes", "--chapters", "1", *WITH_SYSTEMD)
+    workstation.record("restart", "rollout", change, "--mode", "apply", "--yes", "--chapters", "1")
     now = inspector.inventory()
     assert {name for name, _ in now.pids.items() - before.pids.items() if "zookeeper" in name} == {
         "node1 zookeeper",
@@ -362,8 +373,8 @@ def test_the_daily_check_names_the_container_that_would_stay_down(workstation: W
 
 
 @in_containers
-def test_a_plan_offers_nothing_for_the_daemons(workstation: Workstation) -> None:
-    record = workstation.record("offers", "rollout", "shop.yml", "--chapters", "1-4", statuses=(1,))
+def test_a_plan_offers_nothing_for_the_daemons(unmarked: Workstation) -> None:
+    record = unmarked.record("offers", "rollout", "shop.yml", "--chapters", "1-4", statuses=(1,))
     assert Journal.of(record).steps() == {}
     assert "marathon runs in the container marathon" in (record / "journal.jsonl").read_text()
 
@@ -371,20 +382,20 @@ def test_a_plan_offers_nothing_for_the_daemons(workstation: Workstation) -> None
 @pytest.mark.usefixtures("backup")
 @in_containers
 def test_whatever_would_stop_a_container_is_refused(
-    workstation: Workstation, before: Inventory, inspector: Inspector, lab: Lab, ask: Ask
+    unmarked: Workstation, before: Inventory, inspector: Inspector, lab: Lab, ask: Ask
 ) -> None:
     node = lab.node("node1")
     scale = f"curl -fsS -X PUT -H 'Content-Type: application/json' http://{node.address}:8080/v2/apps/idle -d"
     ask(node, f"""{scale} '{{"cmd": "true", "instances": 0}}'""")  # the znodes now differ from the backup
     refusals = {
         "rollout": ("rollout", "shop.yml"),
-        "docker": ("rollout", workstation.edited("docker", "docker", settings={"debug": True}), "--chapters", "5"),
+        "docker": ("rollout", unmarked.edited("docker", "docker", settings={"debug": True}), "--chapters", "5"),
         "drain": ("operate", "drain_slaves", "shop.yml", "-p", "hosts=node1"),
         "drill": ("operate", "failover_drill", "shop.yml"),
         "znodes": ("restore", "shop.yml", "--from", "store", "--only", "znodes"),
     }
     for name, words in refusals.items():
-        record = workstation.record(f"refused-{name}", *words, "--mode", "apply", "--yes", statuses=(1,))
+        record = unmarked.record(f"refused-{name}", *words, "--mode", "apply", "--yes", statuses=(1,))
         assert "runs in the container" in (record / "journal.jsonl").read_text()
     assert inspector.inventory() == before
 

@@ -39,7 +39,8 @@ _PREFIXES = ("nice", "ionice", "numactl", "taskset", "chrt", "setsid", "stdbuf")
 """Programs that run the command after their options, with the same user and environment."""
 _WRAPPERS = 6
 """The number of wrappers that may call each other."""
-_OF_KERNEL = ("/proc/", "/sys/")
+_GENERATED = ("/proc/", "/sys/", "/run/systemd/generator")
+"""Their times show no edit. Each daemon-reload writes the unit of an init script again; the script is read too."""
 
 
 @dataclass(frozen=True)
@@ -206,8 +207,7 @@ class LaunchQuery:
         named.follow([*paths, *self.files])
         named.read_values({**{path: file.text for path, file in named.files.items()}, **texts, **_texts_of(running)})
         files = {path: file.text for path, file in named.files.items()}
-        # The time of a file of the kernel, such as /proc/cmdline in Debian's init scripts, is that of a lookup.
-        changed = {path: 0.0 if path.startswith(_OF_KERNEL) else file.changed for path, file in named.files.items()}
+        changed = {path: 0.0 if path.startswith(_GENERATED) else file.changed for path, file in named.files.items()}
         absent = frozenset(named.absent)
 
         settings = unit_file.service_settings(paths, files) if fragment else _transient(host, unit)
