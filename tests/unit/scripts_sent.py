@@ -355,6 +355,9 @@ class _Fleet:
     def having(self, _: str) -> _Fleet:
         return self
 
+    def managed(self) -> _Fleet:
+        return self
+
     def __iter__(self) -> Iterator[Any]:
         return iter(self.site.hosts)
 
