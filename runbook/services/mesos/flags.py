@@ -166,6 +166,12 @@ def slave_flags(site: Site, host: HostParameters, *, docker: bool) -> dict[str, 
     }
 
 
+def containerizers_of(site: Site, host: str) -> str:
+    """Return the desired containerizers of the slave on a host that has Docker."""
+    usual = site.on(host).mesos.slave.containerizers
+    return found_flags(site, host, "mesos_slave").get("containerizers", usual) or "mesos"
+
+
 def running_slave_flags(site: Site, host: HostParameters) -> dict[str, str]:
     """Return the flags that a running slave must report, except `containerizers`, which depends on Docker."""
     site = site.on(host)

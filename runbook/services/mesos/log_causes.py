@@ -21,7 +21,8 @@ def apply(chapters: int | str) -> str:
 LOOPBACK = KnownCause(
     "mesos.bound-to-loopback",
     "--ip (LIBPROCESS_IP for a framework) is not set, and the name of the host resolves to 127.0.0.1",
-    hint="chapter {chapter} sets ip, or Marathon's LIBPROCESS_IP, to the host's address",
+    hint="chapter {chapter} sets ip, or Marathon's LIBPROCESS_IP, to the host's address, "
+    "unless as_found or improvements.libprocess_ip keeps it unset",
     command=apply("{chapter}"),
     source=f"{_RECORDED}: slave-incompatible-resources.log",
     pattern=re.compile(r"(?:Slave|Agent|Master|Scheduler driver) bound to loopback interface"),

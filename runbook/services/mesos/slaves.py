@@ -30,6 +30,7 @@ from runbook.services.mesos.configuration import desired_slave, written
 from runbook.services.mesos.flags import (
     MASTER,
     SLAVE,
+    containerizers_of,
     directories,
     duration,
     flag_differences,
@@ -324,7 +325,7 @@ class _Offer:
         detected = {"ip": ip_of(host), "hostname": entry.hostname}  # the entry was found by that address
         problems += flag_differences(running_slave_flags(site, host), detected | flags, host)
         return cls(
-            host.name, problems, list(_warnings(site, flags, ports)), str(ports), flags.get("containerizers", "")
+            host.name, problems, list(_warnings(site, host, flags, ports)), str(ports), flags.get("containerizers", "")
         )
 
     def beside(self, slaves: Sequence[SlaveRecord]) -> _Offer:
@@ -338,12 +339,12 @@ class _Offer:
         return self.host, self.ports, self.containerizers, "\n".join(findings) or "✓"
 
 
-def _warnings(site: Site, flags: Mapping[str, str], ports: PortRanges) -> Iterator[str]:
+def _warnings(site: Site, host: HostParameters, flags: Mapping[str, str], ports: PortRanges) -> Iterator[str]:
     """Yield a warning for each setting of a slave that will cause a failure.
 
     A missing containerizer `docker` gets a warning of its own, because it is missing until chapter 5 installs Docker.
     """
-    containerizers = site.mesos.slave.containerizers
+    containerizers = containerizers_of(site, host.name)
     if runs_docker(containerizers) and not runs_docker(flags.get("containerizers")):
         yield "it runs no Docker tasks yet: chapter 5 installs Docker and adds that containerizer"
         flags = {**flags, "containerizers": containerizers}

@@ -137,7 +137,10 @@ def _in_default(work_dir: str) -> bool:
 
 
 def _work_dir(site: Site, facts: HostFacts) -> Iterator[ManualLeftover]:
-    is_desired = _in_default(site.mesos.slave.work_dir) or _in_default(site.mesos.master.work_dir)
+    work_dirs = [site.mesos.slave.work_dir, site.mesos.master.work_dir]
+    found = facts.as_found.entries
+    work_dirs += [path or DEFAULT_WORK_DIR for name, path in found.items() if name.endswith(".work_dir")]
+    is_desired = any(map(_in_default, work_dirs))
     if is_desired or not is_directory(facts, DEFAULT_WORK_DIR):
         return
     use = ""

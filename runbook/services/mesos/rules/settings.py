@@ -16,9 +16,10 @@ from runbook.findings import Finding
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.zk_url import DIGEST, ZkUrl
-from runbook.services.mesos.flags import MASTER, SLAVE, flag_source, runs_docker
+from runbook.services.mesos.flags import MASTER, SLAVE, containerizers_of, flag_source, runs_docker
 from runbook.services.mesos.log_causes import apply
 from runbook.services.mesos.questions import election
+from runbook.site.as_found import found_flags
 
 _APPLY = apply("{chapter}")
 
@@ -61,7 +62,10 @@ def of_master(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     yield from foreign_ip(cluster, host, flags, "ip", chapter=2)
     quorum = setting(flags, "quorum")
     if quorum and quorum.value.isdigit() and int(quorum.value) != site.quorum:
-        yield QUORUM.finding(host.name, f"{quorum}, expected {site.quorum}")
+        finding = QUORUM.finding(host.name, f"{quorum}, expected {site.quorum}")
+        if "quorum" in found_flags(site, host.name, "mesos_master"):
+            finding = replace(finding, hint=f"first remove mesos_master.quorum from as_found; {finding.hint}")
+        yield finding
 
 
 @host_rule(Area.SLAVES, "flags", OTHER_ZNODE, FOREIGN_IP, NO_CONTAINERIZER)
@@ -71,7 +75,7 @@ def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     flags = Flags.read(flag_source(SLAVE, site), host)
     yield from other_znode(cluster, host, flags, "master", site.mesos_zk, chapter=3)
     yield from foreign_ip(cluster, host, flags, "ip", chapter=3)
-    needs_docker = "docker" in site.host(host.name).roles and runs_docker(site.on(host.name).mesos.slave.containerizers)
+    needs_docker = "docker" in site.host(host.name).roles and runs_docker(containerizers_of(site, host.name))
     if not needs_docker or not flags.running or runs_docker(flags.value("containerizers")):
         return
     if host.value(PathStatus("/var/run/docker.sock")):  # chapter 3 leaves it out until chapter 5 has run

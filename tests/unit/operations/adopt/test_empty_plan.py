@@ -1,4 +1,7 @@
-"""The file that `adopt` writes describes what runs. The chapters' own sections judge it, on models of the hosts."""
+"""The file that `adopt` writes describes what runs. The chapters' own sections judge it, on models of the hosts.
+
+ADOPT_SEEDS=500 draws more clusters.
+"""
 
 from __future__ import annotations
 
