@@ -213,7 +213,7 @@ def objection_to(site: Site, path: str) -> str | None:
     names = ("mesos.master.work_dir", "mesos.slave.work_dir", "zookeeper.data_dir", "zookeeper.home")
     cluster = (*(directory for name in names for directory in site.values_in_use(name)), state_path())
     reserved = [*_SYSTEM, *cluster]
-    if site.mysql.volume and site.mysql.image in site.images:
+    if site.mysql.volume:
         reserved.append(site.mysql.volume)
     if site.having("registry"):
         reserved.append(site.registry.data_dir)
