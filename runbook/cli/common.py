@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -16,6 +16,10 @@ from runbook._released import released_names
 from runbook.cli import path_types
 from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
+
+if TYPE_CHECKING:
+    from runbook.records.history import History
+    from runbook.views.lines import Line
 
 Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
@@ -53,6 +57,23 @@ def table_console() -> SafeConsole:
     if not console.is_terminal:
         console.width = WIDE
     return console
+
+
+def print_lines(lines: Iterable[Line]) -> None:
+    """Print lines, wrapped and in colour if there is a terminal."""
+    from runbook.views.lines import fitted
+
+    console = table_console()
+    for text in fitted(lines, console.width):
+        console.print(text, soft_wrap=True)
+
+
+def print_briefing(directory: Path, history: History, *, verbose: bool = False) -> None:
+    """Print the briefing on the record in `directory`."""
+    from runbook.records.briefing.shown import ShownRecord
+    from runbook.records.briefing.whole import briefing
+
+    print_lines(briefing(ShownRecord(directory, history, table_console().width, verbose)))
 
 
 def echo(text: object, *, err: bool = False) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
-import sys
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +12,7 @@ import click
 from click.core import ParameterSource
 
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, WIDE, cell_timeout_option, combined, echo, record_to_follow
+from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, print_briefing, record_to_follow
 from runbook.cli.gates import with_plan
 from runbook.cli.path_types import SIGNING_KEY
 
@@ -140,8 +138,7 @@ class Invocation:
         if self.as_json:
             click.echo(json.dumps(finished.data(), indent=2))
         else:
-            for line in finished.lines(shutil.get_terminal_size().columns if sys.stdout.isatty() else WIDE):
-                echo(line)
+            print_briefing(finished.directory, finished.history, verbose=self.given.get("verbose", False))
         return finished.status
 
     def _start(self, site: Path | None, given: dict[str, Any]) -> Finished:

@@ -149,6 +149,8 @@ class History:
     """The last entry of each host (`runbook.remote.engine.undo_log`)."""
     rolled_back_in: int = 0
     """The last attempt in which a rollback put files back."""
+    results: list[Entry] = field(default_factory=list)
+    """What sections returned in the last attempt (`runbook.records.results`). Earlier results may be out of date."""
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -320,6 +322,7 @@ class History:
             case "attempt_started":
                 self._conclude()
                 self.stopped, self.closed = None, False
+                self.results = []
                 self.opened["parameters"] = entry.get("parameters", self.opened["parameters"])
                 self.inputs |= {name: entry[name] for name in INPUTS}
                 if entry.get("accepted"):  # the plan was made for other files
@@ -329,6 +332,8 @@ class History:
                 if entry.get("afresh") or entry.get("accepted"):
                     self.valid_from = entry["attempt"]
                 self._begin_attempt(entry["attempt"], entry)
+            case "result":
+                self.results.append({name: entry[name] for name in entry if name not in ("event", "seq", "prev")})
             case "stored":
                 self.stored[entry["chapter"], entry["name"]] = entry["value"]
             case "undo_log":

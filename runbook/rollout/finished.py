@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
-from functools import cached_property
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
-from runbook.records import journal
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.briefing.whole import briefing
 from runbook.records.coverage import Coverage
-from runbook.records.history import ChapterHistory, History, SectionHistory, expected_gates
+from runbook.records.history import ChapterHistory, History, expected_gates
 from runbook.records.journal import Entry
-from runbook.remote.engine.prediction import is_idle
-from runbook.remote.modes import Mode
-from runbook.rollout.approvals.reviewed_plan import gate_lines
+from runbook.views.lines import plain
 from runbook.views.tables import WIDEST
-from runbook.wording import chapter_ending
 
 
 @dataclass(frozen=True)
@@ -33,31 +30,14 @@ class Finished:
     status: int
     left_out: Sequence[str] = ()
 
-    @cached_property
+    @property
     def results(self) -> list[Entry]:
         """What the sections of an operation returned (`runbook.records.results`)."""
-        if not self.history.operation:
-            return []
-        from runbook.records import results
-
-        return results.of_last_attempt(journal.Tail(self.directory / journal.NAME).read())
+        return self.history.results if self.history.operation else []
 
     def lines(self, width: int = WIDEST) -> list[str]:
-        """Return what the command prints: results, what was found, left out and foreseen, then outcome and directory.
-
-        Tables are at most `width` characters wide. Scripts read the last two lines.
-        """
-        history = self.history
-        counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
-        printed = [row for result in self.results for row in result.get("rows", ())]
-        can_be_applied = history.mode is Mode.PLAN and not history.outcome.is_failure
-        gates = gate_lines(self.directory, history, printed) if can_be_applied else ()
-        failures = [
-            f"{chapter_ending(chapter.number, chapter.title, chapter.outcome)}: {reason}"
-            for chapter, reason in self._failures()
-        ]
-        found = [*self._result_lines(width), *self._further_differences(), *failures]
-        return [*found, *self._limits(), *gates, f"{history.outcome}: {counts}", str(self.directory)]
+        """Return what the command prints in `width` columns (`runbook.records.briefing`)."""
+        return plain(briefing(ShownRecord(self.directory, self.history, width)), width)
 
     def data(self) -> dict[str, Any]:
         """Return the same as JSON values. docs/reference/commands.md describes the keys."""
@@ -100,37 +80,6 @@ class Finished:
     def _limits(self) -> list[str]:
         history = self.history
         return [*history.unknown, *self.left_out, *Coverage.of(history).lines(), *history.unfinished]
-
-    def _result_lines(self, width: int) -> list[str]:
-        if not self.results:
-            return []
-        from runbook.records import results
-
-        return [line for result in self.results for line in (*results.lines(result, width), "")]
-
-    def _further_differences(self) -> list[str]:
-        """Return the differences, without the drift that only repeats the findings of a result."""
-        listed = {result["section"] for result in self.results if result["kind"] == "findings" and result["rows"]}
-        sections = (section for section in self.history.sections if section.number in listed)
-        repeated = {f"section {section.number}: drift: {section.drift}" for section in sections}
-        counted = (section for chapter in self.history.last_runs for section in chapter.counted)
-        lines = (line for section in counted for line in _folded(section).differences(self.history.hosts))
-        return [line for line in lines if line not in repeated]
-
-
-def _folded(section: SectionHistory) -> SectionHistory:
-    """Return the section with one step per host in place of all that only await the same earlier step."""
-    steps = []
-    idle: dict[tuple[str, str], list[Entry]] = {}
-    for step in section.steps:
-        if is_idle(step.get("summary", "")):
-            idle.setdefault((step["host"], step["summary"]), []).append(step)
-        else:
-            steps.append(step)
-    for group in idle.values():
-        label = f"{len(group)} further steps" if len(group) > 1 else group[0]["step"]
-        steps.append({**group[0], "step": label})
-    return replace(section, steps=steps)
 
 
 def _messages(chapter: ChapterHistory, hosts: Sequence[str]) -> Iterator[str]:

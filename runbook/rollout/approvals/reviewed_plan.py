@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
@@ -14,13 +14,12 @@ from runbook.records import record, verification
 from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.records.journal import Entry
-from runbook.records.section_history import describe_gate, expected_gates
-from runbook.remote.gates.request import RECORDED, DiffHashes
+from runbook.records.section_history import expected_gates
+from runbook.remote.gates.request import DiffHashes
 from runbook.remote.modes import Mode
 from runbook.rollout import loaded
 from runbook.secrets import MASK
 from runbook.site import Site
-from runbook.wording import FURTHER_GATES
 
 FIXED = ("chapters", "from", "to", "hosts", "operation", "parameters")
 """The options that determine what a plan showed. Its apply has the same."""
@@ -135,29 +134,6 @@ class ReviewedPlan:
         """Return what the gated steps of that chapter would write (`Consent.diffs`)."""
         gates = (gate for section in self.history.sections for gate in section.expected if gate["chapter"] == chapter)
         return frozenset((step, text) for gate in gates for step, text in gate.get("diffs", ()))
-
-
-def gate_lines(directory: Path, history: History, printed: Sequence[Mapping[str, Any]] = ()) -> Iterator[str]:
-    """Yield the end of a plan: the gates that its apply will meet, if any, with their consequences.
-
-    The table of a gate is left out if all its rows are among those that were `printed` before.
-    """
-    if not (gates := expected_gates(history.sections)):
-        return
-    yield f"gates that the apply will meet (--mode apply --plan {directory} approves exactly these):"
-    for gate in gates:
-        yield f"  {describe_gate(gate)}"
-        if printed and all(_is_among(row, printed) for row in gate["table"]):
-            continue
-        for row in gate["table"][:RECORDED]:
-            yield f"    {' | '.join(filter(None, row.values()))}"
-        if (more := len(gate["table"]) - RECORDED) > 0:
-            yield f"    and {more:,} more: see {directory / 'report.html'}"
-    yield FURTHER_GATES
-
-
-def _is_among(row: Mapping[str, str], others: Sequence[Mapping[str, Any]]) -> bool:
-    return any(all(str(other.get(name)) == cell for name, cell in row.items() if cell) for other in others)
 
 
 def _refusal(message: str, hint: str) -> ParameterError:

@@ -1,0 +1,54 @@
+"""What every part of a briefing reads."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from runbook import outcomes
+from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.views.tables import WIDEST
+from runbook.wording import first
+
+NAMED = 5
+"""Maximum number of hosts that a line names."""
+
+
+@dataclass(frozen=True)
+class ShownRecord:
+    """A record, and how to show it: with tables of at most `width` columns and, if `verbose`, with nothing left out."""
+
+    directory: Path
+    history: History
+    width: int = WIDEST
+    verbose: bool = False
+
+    @cached_property
+    def sections(self) -> list[tuple[ChapterHistory, SectionHistory]]:
+        """The runs of sections that count for the outcome, each with its chapter."""
+        return [(chapter, section) for chapter in self.history.last_runs for section in chapter.counted]
+
+    @property
+    def argument(self) -> str:
+        """The record as an argument of a command."""
+        return shlex.quote(str(self.directory))
+
+    @property
+    def site_argument(self) -> str:
+        """The parameter file as an argument of a command; `SITE` if the record does not name it."""
+        file = Path(self.history.inputs.get("site_file") or "SITE")
+        if not self.directory.is_absolute() and file.is_relative_to(Path.cwd()):
+            file = file.relative_to(Path.cwd())
+        return shlex.quote(str(file))
+
+    def hosts(self, names: Iterable[str]) -> str:
+        """Name these hosts in the order of the parameter file: `node1, node2`, or `all 300 hosts`."""
+        ordered = outcomes.in_order(names, self.history.hosts)
+        if self.verbose or len(ordered) <= NAMED:
+            return ", ".join(ordered)
+        if ordered == self.history.hosts:
+            return f"all {len(ordered):,} hosts"
+        return first(ordered, NAMED - 2)

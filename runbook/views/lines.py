@@ -1,0 +1,68 @@
+"""Lines for a terminal, a log or a mail: indented, coloured, and wrapped so that names and commands stay whole."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from rich.cells import cell_len
+from rich.text import Text
+
+from runbook.stdio import VISIBLE
+
+INDENT = "  "
+_WORD = re.compile(r"( *)((?:`[^`]*`|[^ ])+)")
+"""Blanks, and the word after them. What stands in backticks counts as one word."""
+
+
+@dataclass(frozen=True)
+class Line:
+    """A line at a level of indentation. `style` is one of rich; the text must be clear without it.
+
+    A `literal` line, such as a command or a row of a diff, is left to the terminal to wrap: it is copied as one line.
+    """
+
+    text: str = ""
+    depth: int = 0
+    style: str = ""
+    literal: bool = False
+
+
+def paragraphs(*blocks: Iterable[Line]) -> list[Line]:
+    """Join blocks, with an empty line between those that have lines."""
+    lines: list[Line] = []
+    for block in map(list, blocks):
+        if lines and block:
+            lines.append(Line())
+        lines += block
+    return lines
+
+
+def fitted(lines: Iterable[Line], width: int) -> Iterator[Text]:
+    """Yield the lines as they are printed in `width` columns, with control characters as symbols."""
+    for line in lines:
+        for part in line.text.split("\n"):
+            text = (INDENT * line.depth + part).translate(VISIBLE)
+            if line.literal or cell_len(text) <= width:
+                yield Text(text, line.style)
+            else:
+                yield from (Text(row, line.style) for row in _wrapped(text, width))
+
+
+def plain(lines: Iterable[Line], width: int) -> list[str]:
+    """Like `fitted`, without colours."""
+    return [text.plain for text in fitted(lines, width)]
+
+
+def _wrapped(text: str, width: int) -> Iterator[str]:
+    """Break a text between words. Further rows are indented by one more level."""
+    margin = " " * (len(text) - len(text.lstrip(" "))) + INDENT
+    row = ""
+    for blanks, word in _WORD.findall(text):
+        if row and cell_len(row + blanks + word) > width:
+            yield row
+            row = margin + word
+        else:
+            row += blanks + word
+    yield row
