@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
+from enum import StrEnum
 from typing import Any, ClassVar, Self
 
 from runbook.secrets import redact_data
@@ -95,6 +96,64 @@ class HeldEvents:
         """Discard the events that are held."""
         with self._turn:
             self._events.clear()
+
+
+class NoteLevel(StrEnum):
+    """How the end of a run shows a note: marked with ⚠, plainly, or only with `--verbose`."""
+
+    WARNING = "warning"
+    NOTE = "note"
+    DETAIL = "detail"
+
+
+class Note(str):
+    """The text of a note with its level. It passes wherever a text does, and a plain text has the level `note`.
+
+    `at_once`: the operator must see it while the run lasts. Unless it is a detail, the end of the run repeats it.
+    """
+
+    level: NoteLevel
+    at_once: bool
+
+    def __new__(cls, text: str, level: NoteLevel = NoteLevel.NOTE, *, at_once: bool = False) -> Self:
+        note = super().__new__(cls, text)
+        note.level = level
+        note.at_once = at_once
+        return note
+
+    @classmethod
+    def warning(cls, text: str, *, at_once: bool = False) -> Self:
+        """Return a note on a risk or a loss, or on something that the operator must do."""
+        return cls(text, NoteLevel.WARNING, at_once=at_once)
+
+    @classmethod
+    def detail(cls, text: str, *, at_once: bool = False) -> Self:
+        """Return a note that is routine, or of no use once the run has ended."""
+        return cls(text, NoteLevel.DETAIL, at_once=at_once)
+
+    @classmethod
+    def of(cls, text: str) -> Self:
+        """Return any text as a note."""
+        return text if isinstance(text, cls) else cls(text)
+
+    @property
+    def marked(self) -> str:
+        """The text, after ⚠ if it is a warning."""
+        return f"⚠ {self}" if self.level is NoteLevel.WARNING else str(self)
+
+    def event(self) -> Event:
+        """Return it as an event, without the fields that have their defaults."""
+        event: Event = {"event": "note", "text": str(self)}
+        if self.level is not NoteLevel.NOTE:
+            event["level"] = self.level.value
+        if self.at_once:
+            event["at_once"] = True
+        return event
+
+
+def emit_note(text: str) -> None:
+    """Record something that the operator should know: a plain text, `Note.warning(…)` or `Note.detail(…)`."""
+    emit(**Note.of(text).event())
 
 
 def emit_progress(step: str, *, host: str = "", done: int = 0, total: int = 0, **details: Any) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 
 from runbook.concurrency import poll
 from runbook.errors import AppLocked, StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.remote.engine.step import Change
 from runbook.services.marathon.app_data import AppTransition, guarded
 from runbook.services.marathon.apps import App, app_id
@@ -49,7 +49,7 @@ class _BoardStep(ApiStep[Marathon, State]):
     def _accepted(self, deployment: str | None) -> None:
         """Record the deployment that carries out the change."""
         if deployment:
-            emit(event="note", text=f"{self.label}: deployment {deployment} started")
+            emit_note(Note.detail(f"{self.label}: deployment {deployment} started"))
 
     def _deploy(self, client: Marathon, request: Callable[[], AppChange]) -> AppChange:
         """Send a request that starts a deployment. Raises AppLocked, with the cause, if another one locks the app."""

@@ -104,7 +104,7 @@ class PageChapter(Chapter):
     @contextmanager
     def _exclusive(self) -> Iterator[None]:
         """Hold the lock of the cluster. Raises LockHeld while a rollout, a chapter or another page holds it."""
-        with SiteLock(self.site, Holder.here(self.directory.name), lambda text: events.emit(event="note", text=text)):
+        with SiteLock(self.site, Holder.here(self.directory.name), events.emit_note):
             yield
 
     def end(self) -> Summary | None:

@@ -19,7 +19,7 @@ from typing import Any
 from runbook import settings
 from runbook.concurrency import poll
 from runbook.errors import RecordError, SigningError
-from runbook.events import emit, emit_progress
+from runbook.events import Note, emit_note, emit_progress
 from runbook.records import files, journal
 from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.signing import keys
@@ -70,7 +70,7 @@ class SecondApproval:
             raise RecordError(f"{path.parent}: cannot be created: {error.strerror}") from error
         files.replace(path, envelope.serialize())
         signing = f"{command(self.directory, request.name, request.plan)} --sign KEY"
-        emit(event="note", text=f"the gate {request.name} waits for a second person: {signing}")
+        emit_note(Note.detail(f"the gate {request.name} waits for a second person: {signing}", at_once=True))
 
         def show(_: object) -> None:
             emit_progress(f"waiting for a second person: {signing}")

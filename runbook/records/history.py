@@ -151,6 +151,8 @@ class History:
     """The last attempt in which a rollback put files back."""
     results: list[Entry] = field(default_factory=list)
     """What sections returned in the last attempt (`runbook.records.results`). Earlier results may be out of date."""
+    note_levels: dict[str, str] = field(default_factory=dict)
+    """The level that each of the `notes` had last (`runbook.events.NoteLevel`)."""
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -350,6 +352,7 @@ class History:
                 self.stopped = entry["reason"]
             case "note":
                 lock_notes.add(self.notes, entry["text"])
+                self.note_levels[entry["text"]] = entry.get("level", "note")
             case "output_cut":
                 size = f"{entry['characters']} characters" if "characters" in entry else f"{entry['bytes']} bytes"
                 self.notes.append(f"{entry['messages']} messages ({size}) of a cell's output were cut")

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from runbook.errors import RecordError
+from runbook.events import Note
 from runbook.interactive import is_kernel
 from runbook.records import files
 from runbook.records.journal import MALFORMED
@@ -36,7 +37,7 @@ def keep(directory: Path, chapter: str, note: Callable[[str], None]) -> None:
     except (OSError, RecordError, *MALFORMED) as error:
         note(f"the record has no notebook: {path} cannot be copied: {error}")
         return
-    note(f"{target.name} is a copy of the notebook as saved at {saved:%H:%M:%S} UTC")
+    note(Note.detail(f"{target.name} is a copy of the notebook as saved at {saved:%H:%M:%S} UTC"))
 
 
 def find() -> Path | None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from runbook.errors import RecordError
+from runbook.events import Note
 from runbook.records import closing, notification, record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
@@ -54,12 +55,14 @@ class Recording:
         chapter: str = "",
         inputs: Mapping[str, Any] | None = None,
         name: str | None = None,
+        is_briefed: bool = False,
     ) -> Self:
         """Begin a record in `outputs`, or append to `continued`, the record of the rollout that started this process.
 
         `resumed` is a closed record to continue with another attempt instead. `inputs` is passed to `record.begin`
         or `closing.reopen`. Records that killed processes left in `outputs` are closed first. `name` is that of a
-        new record, if it was chosen in advance.
+        new record, if it was chosen in advance. `is_briefed`: the caller prints the notes at its end, so `show` gets
+        only those that cannot wait.
 
         In mode `apply` the lock of the cluster is taken first, unless it is inherited or `takes_lock` is False.
         `chapter` names the chapter that takes it. In other modes a new record notes who is applying. Raises LockHeld,
@@ -69,8 +72,13 @@ class Recording:
         name = record.name_of(directory) if directory else name or record.new_name(site.name)
         notes: list[str] = []
 
+        def show_note(text: str) -> None:
+            note = Note.of(text)
+            if note.at_once or not is_briefed:
+                show(note.marked)
+
         def note(text: str) -> None:
-            show(text)
+            show_note(text)
             notes.append(text)
 
         lock, begun = None, False
@@ -78,7 +86,7 @@ class Recording:
             lock = SiteLock(site, Holder.here(name, chapter), note)
             lock.take()
         elif mode is not Mode.APPLY and not continued and (holder := holder_of(site)):
-            note(f"{holder} is applying: the state shown here may be outdated")
+            note(Note.warning(f"{holder} is applying: the state shown here may be outdated"))
         try:
             if continued is not None and os.path.lexists(continued / record.RECORD):  # after its rollout was killed
                 raise RecordError(f"{continued}: the record is closed", "start a new rollout, or resume this one")
@@ -90,8 +98,9 @@ class Recording:
             directory = directory or record.begin(outputs, site, mode, name, inputs)
             begun = continued is None
             recording = cls(site, mode, directory, begun, lock, show)
+            recording.show = show_note
             for text in notes:
-                recording.journal.append({"event": "note", "text": text})
+                recording.journal.append(Note.of(text).event())
         except BaseException:
             if begun and directory is not None:  # interrupted, or the disk is full
                 with contextlib.suppress(RecordError):  # the next command closes the record
@@ -106,7 +115,7 @@ class Recording:
     def note(self, text: str) -> None:
         """Show and record a note."""
         self.show(text)
-        self.journal.append({"event": "note", "text": text})
+        self.journal.append(Note.of(text).event())
 
     def renew_lock(self, interval: float = 0.0) -> None:
         """Take the lock in ZooKeeper if it was lost or could not be taken, at most once per `interval` seconds."""

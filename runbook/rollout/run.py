@@ -90,6 +90,7 @@ def run(request: RolloutRequest) -> Finished:
             resumed=request.resumed.directory if request.resumed else None,
             inputs=prepared.inputs,
             name=request.fleet["record"] if request.fleet else None,
+            is_briefed=True,
         )
         return _Rollout(request, prepared, recording, console, beside).run()
 

@@ -274,7 +274,7 @@ def test_chapter_without_a_rollout_leaves_a_closed_record(
     content = recorded(opened.directory)
     assert (content["outcome"], content["changed"], content["notes"]) == ("changed", 2, [NO_LOCK])
     shown = capsys.readouterr()
-    assert (shown.out, shown.err) == (f"record: {opened.directory}\n", f"{NO_LOCK}\n")
+    assert (shown.out, shown.err) == (f"record: {opened.directory}\n", f"⚠ {NO_LOCK}\n")
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from itertools import takewhile
 
 from runbook.chapter import section
 from runbook.errors import CheckFailed, StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.operations.drain.command import LABEL, command_lock, refuse_running_commands, run_command
 from runbook.operations.drain.placement import DrainForecast, Effect, moves_table
 from runbook.operations.drain.plan import DRAIN, INTERRUPT, DrainPlan, scaling_back
@@ -193,7 +193,7 @@ class SlaveOperation(Operation):
         for name, size in sizes.sizes.items():
             if name in apps and name not in surpluses and (now := apps[name].instances) > size:
                 text = f"{name} keeps its {now} instances: it had {size} before an earlier drain, but was changed since"
-                emit(event="note", text=text)
+                emit_note(Note.warning(text))
 
     def _sizes(self, host: HostParameters) -> OriginalSizes:
         return OriginalSizes.read(self.on([host]))

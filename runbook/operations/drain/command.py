@@ -20,7 +20,7 @@ from dataclasses import replace
 from typing import IO
 
 from runbook.errors import LockHeld, RecordError
-from runbook.events import emit, emit_progress
+from runbook.events import Note, emit_note, emit_progress
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition, require
 from runbook.remote.modes import Status
@@ -102,7 +102,9 @@ def run_command(
         except OSError as error:
             return record(Status.FAILED, f"could not be started: {error.strerror}")
         try:
-            emit(event="note", text=f"the command for {host} runs as process {process.pid} on this machine")
+            emit_note(
+                Note.detail(f"the command for {host} runs as process {process.pid} on this machine", at_once=True)
+            )
             while not _ends(process, HEARTBEAT):
                 step = f"the command has run for {duration(time.monotonic() - began)}"
                 emit_progress(step, host=host)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from runbook.errors import StepFailed
-from runbook.events import emit
+from runbook.events import emit_note
 from runbook.operations.drain.surplus import Scaling
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -104,7 +104,7 @@ class MovedTasks(NamedAppStep[MarathonApp]):
         if _task_ids(self.read(client)) != _task_ids(app) or (added and not set(found) <= set(leaving)):
             raise StepFailed(f"a task of {self.app} was replaced during the drain; no task was killed", AGAIN)
         if added:
-            emit(event="note", text=f"{self.label}: also ending {', '.join(added)}, started there meanwhile")
+            emit_note(f"{self.label}: also ending {', '.join(added)}, started there meanwhile")
         return client.kill_and_scale(self.app, leaving)
 
     def _resize(

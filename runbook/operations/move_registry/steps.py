@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 import pandas as pd
 
 from runbook.errors import StepFailed
-from runbook.events import emit, emit_progress
+from runbook.events import Note, emit_note, emit_progress
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.fact import AnyFact
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -60,7 +60,7 @@ def all_tags(registry: Registry, directory: StorageDirectory, expected: Collecti
     """
     files = directory.read(registry)
     if files.unavailable:
-        emit(event="note", text=f"the catalog is not compared with the registry's files: {files.unavailable}")
+        emit_note(Note.warning(f"the catalog is not compared with the registry's files: {files.unavailable}"))
     inventory = RegistryInventory.read(registry, files, expected)
     inventory.require_complete(registry, directory.host)
     names = sorted(name for name in inventory.images if not name.is_pinned)

@@ -4,10 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook.events import NoteLevel
 from runbook.records.briefing.shown import ShownRecord
 from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield the warnings, then the notes."""
-    yield from (Line(f"note: {text}") for text in record.history.notes)
+    """Yield the notes, then the warnings, each once. Details are left to `--verbose`."""
+    history = record.history
+    notes, warnings = [], []
+    for text in dict.fromkeys(history.notes):
+        level = history.note_levels.get(text)
+        if level == NoteLevel.WARNING:
+            warnings.append(text)
+        elif record.verbose or level != NoteLevel.DETAIL:
+            notes.append(text)
+    yield from (Line(f"note: {text}") for text in notes)
+    yield from (Line(f"⚠ {text}", style="yellow") for text in warnings)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.errors import CheckFailed, HostUnreachable, RecordError, RunbookError, StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.facts.fact import FactUnknown
 from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
 from runbook.remote.engine.restartable import DaemonReading, Restartable
@@ -219,4 +219,4 @@ def _discard_former(run: HostRun, restart: OpenRestart) -> None:
     try:
         run.run_script(run.daemons[restart.label].discard_script(restart.former))
     except (StepFailed, HostUnreachable) as error:
-        emit(event="note", text=f"{run.host}: could not remove the former {restart.label}: {error.message}")
+        emit_note(Note.warning(f"{run.host}: could not remove the former {restart.label}: {error.message}"))

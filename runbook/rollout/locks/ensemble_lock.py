@@ -31,6 +31,7 @@ from kazoo.security import ACL, CREATOR_ALL_ACL
 from runbook._released import locks
 from runbook.concurrency import poll
 from runbook.errors import ForwardingForbidden, LockHeld, LockUnavailable, TunnelFailed
+from runbook.events import Note
 from runbook.remote import serving
 from runbook.remote.presence import Presence
 from runbook.remote.ssh import routes
@@ -194,8 +195,11 @@ class EnsembleLock:
         if holder is not None and not holder.running:
             patience = self._session + 2 * self._tick  # ZooKeeper ends sessions once per tick
             self._note(
-                f"{self._place}: {_describe(holder)}; waiting up to {patience:.0f} s for ZooKeeper to end the session "
-                "of a killed process"
+                Note.detail(
+                    f"{self._place}: {_describe(holder)}; waiting up to {patience:.0f} s for ZooKeeper to end the "
+                    "session of a killed process",
+                    at_once=True,
+                )
             )
         lock = client.Lock(self._path, identifier=self._holder.data())
         try:

@@ -14,7 +14,7 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.facts import Unknown
 from runbook.facts.files import text_of
 from runbook.hashing import sha256
@@ -98,7 +98,7 @@ class RememberedDrill:
         self._begin_change()
         for host, output in self.hosts.managed().run(script).items():
             if not output.ok:
-                emit(event="note", text=f"{host}: could not note the drill, so it may run again: {output.failure()}")
+                emit_note(Note.warning(f"{host}: could not note the drill, so it may run again: {output.failure()}"))
 
     def _begin_change(self) -> None:
         for host in self.hosts.managed():

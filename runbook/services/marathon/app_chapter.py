@@ -10,7 +10,7 @@ from IPython.display import display
 
 from runbook.chapter import Chapter
 from runbook.errors import DeploymentFailed, ServiceError
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.records.summary import Summary
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.targets import NOT_SELECTED
@@ -138,7 +138,7 @@ class ChapterWithApps(Chapter):
                 temporary.remove()
             except (ServiceError, DeploymentFailed) as error:
                 text = f"the temporary app {temporary.name} may still exist; the next apply removes it: {error.message}"
-                emit(event="note", text=text)
+                emit_note(Note.warning(text))
 
     def _remove_leftover(self, listing: AppListing) -> tuple[StepResult, ...]:
         if self.TEMPORARY is None or self._scope.hosts:

@@ -14,7 +14,7 @@ from IPython.display import display
 from runbook.causes import Area
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.facts import Found, Missing
 from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
@@ -265,7 +265,7 @@ class MarathonChapter(ChapterWithApps):
         frame, foreign = apps_table(apps), undeclared(self.site, (app["id"] for app in apps))
         frame["parameters"] = frame["app"].isin(foreign).map({False: "✓", True: "⚠ not in the parameters"})
         if foreign:
-            emit(event="note", text=f"apps that no parameter names, and that are left alone: {first(foreign, NAMED)}")
+            emit_note(f"apps that no parameter names, and that are left alone: {first(foreign, NAMED)}")
         others = f", {len(foreign)} not in the parameters" if foreign else ""
         headings = {"mem": "mem (MB)", "last_failure": "last failure", "parameters": "in the parameters"}
         caption = f"{plural(len(frame), 'app')}{others}"
@@ -351,7 +351,7 @@ class MarathonChapter(ChapterWithApps):
 
     def _perform_crash(self, drill: CrashDrill, claim: str) -> CheckResult:
         pid = drill.kill(self.hosts())
-        emit(event="note", text=f"the drill killed the task {drill.task['id']} on {drill.host}; {NOT_COUNTED}")
+        emit_note(Note.detail(f"the drill killed the task {drill.task['id']} on {drill.host}; {NOT_COUNTED}"))
         with Marathon.of(self.site) as marathon:
             return self.check(claim, lambda: drill.replaced(marathon.app(drill.app["id"]), pid), deadline=120.0)
 
@@ -384,13 +384,12 @@ class MarathonChapter(ChapterWithApps):
             return framework.registered()
         outcome = replace(framework, settings=()).registered()
         if outcome.holds and leader in self.hosts().targets.read_only:
-            emit(
-                event="note",
-                text=f"{leader} leads, and is read-only: {'; '.join(framework.settings)}. Change it by hand",
+            emit_note(
+                Note.warning(f"{leader} leads, and is read-only: {'; '.join(framework.settings)}. Change it by hand")
             )
         elif outcome.holds:
             text = f"{leader} leads, and --hosts leaves it out: {'; '.join(framework.settings)}"
-            emit(event="note", text=f"{text}. Apply chapter 4 to {leader} too, or change it by hand")
+            emit_note(Note.warning(f"{text}. Apply chapter 4 to {leader} too, or change it by hand"))
         return outcome
 
     def _stored_state(self) -> CheckOutcome:
@@ -519,7 +518,7 @@ class MarathonChapter(ChapterWithApps):
             try:
                 requests = self._crash_requests(self._drill(name))
             except (ServiceError, StepFailed) as error:
-                emit(event="note", text=f"the drill of {app_id(name)} cannot be planned: {error.message}")
+                emit_note(Note.warning(f"the drill of {app_id(name)} cannot be planned: {error.message}"))
                 return
         for request in requests:
             self.hosts().approval.expect(request)

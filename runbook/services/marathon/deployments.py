@@ -21,7 +21,7 @@ from typing import Any
 
 from runbook.concurrency import poll
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
-from runbook.events import emit, emit_progress
+from runbook.events import Note, emit_note, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
@@ -259,7 +259,7 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         return current, differences
 
     def _note(self, text: str) -> None:
-        emit(event="note", text=f"{self.label}: {text}")
+        emit_note(Note.warning(f"{self.label}: {text}"))
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         current, differences = state

@@ -13,7 +13,7 @@ from functools import partial
 import pandas as pd
 
 from runbook.errors import RunbookError
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition, check, require
 from runbook.remote.gates.request import GateRequest
@@ -120,7 +120,7 @@ class DurabilityTest:
         if output.error is not None:
             event += f" (unknown whether it was executed: {output.error.message})"
         if output.ok or output.error is not None:
-            emit(event="note", text=f"the drill sent {event}; {NOT_COUNTED}")
+            emit_note(Note.detail(f"the drill sent {event}; {NOT_COUNTED}"))
 
         def probe() -> CheckOutcome:
             if output.error is None and not output.ok:

@@ -25,7 +25,7 @@ import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.engine.step import Change, Step, state_on
 from runbook.remote.engine.targets import READ_ONLY_HINT
@@ -438,7 +438,11 @@ def read_only(registry_host: Hosts) -> Iterator[None]:
     read-only or writable.
     """
     site = registry_host.site
-    emit(event="note", text=f"the registry becomes read-only. If this run is killed and it stays so: {MAKE_WRITABLE}")
+    emit_note(
+        Note.detail(
+            f"the registry becomes read-only. If this run is killed and it stays so: {MAKE_WRITABLE}", at_once=True
+        )
+    )
     try:
         registry_host.apply([container(site, read_only=True, gate=None, note="read-only")])
         yield

@@ -10,7 +10,7 @@ import uuid
 from dataclasses import dataclass, field
 
 from runbook.errors import AppLocked, EndpointUnreachable, NotFound, RunbookError, TunnelFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
 from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
@@ -163,7 +163,7 @@ class MarathonProbe:
                 with Marathon.of(self.site) as marathon:
                     follow(marathon, marathon.delete(CANARY, force=True), deadline=30.0)
             except RunbookError as error:
-                emit(event="note", text=f"delete the temporary app {CANARY} if it still exists: {error.message}")
+                emit_note(Note.warning(f"delete the temporary app {CANARY} if it still exists: {error.message}"))
 
     def _check_offers(self, marathon: Marathon, text: str, hint: str) -> CheckOutcome:
         if self._canary is None:

@@ -15,7 +15,7 @@ from runbook.errors import (
     StepFailed,
     UnexpectedAnswer,
 )
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.services.common.host_data import Storage, data_volumes
 from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps import (
@@ -213,5 +213,5 @@ class AppImages:
             return True
         except (ServiceError, SecretError) as error:
             self._answers = False
-            emit(event="note", text=f"the images of apps are not checked: {error.message}")
+            emit_note(Note.warning(f"the images of apps are not checked: {error.message}"))
             return False

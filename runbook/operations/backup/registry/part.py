@@ -11,7 +11,7 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import BackupError, EndpointTimeout, EndpointUnreachable, ServiceError
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.registry.drift import ImageDrift, RegistryComparison
 from runbook.operations.backup.registry.entries import IMAGES, SavedRegistry, entry_name, save_images
@@ -89,7 +89,7 @@ class RegistryPart(RestorablePart):
             f"image {name}: an app uses it, but the registry lacks it" for name in sorted(absent & used)
         ]
         if gone := sorted(map(str, absent - used)):
-            emit(event="note", text=f"in the previous backup, but no longer in the registry: {first(gone, 10)}")
+            emit_note(Note.warning(f"in the previous backup, but no longer in the registry: {first(gone, 10)}"))
         return _summary(saved, _by_item(failures) | dict(inventory.unlisted))
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
@@ -137,7 +137,7 @@ class RegistryPart(RestorablePart):
     def compare(self, backup: Backup) -> tuple[Difference, ...]:
         plan = self.plan(backup)
         for text in plan.notes:
-            emit(event="note", text=text)
+            emit_note(text)
         return plan.differences
 
     def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str]:

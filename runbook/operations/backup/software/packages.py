@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO
 
 from runbook.errors import StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import FileDigest, PathStatus
 from runbook.facts.packages import ChangedFile, ChangedFiles, PackageHeader
@@ -120,7 +120,7 @@ def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse,
 
     def try_source(source: str, save: Callable[[str], None]) -> None:
         if reason := harvest.attempt(source, save):
-            emit(event="note", text=f"trying another source of packages: {reason}")
+            emit_note(Note.detail(f"trying another source of packages: {reason}"))
 
     for artifact in hosts.site.artifacts.values():
         if build := _build_in(artifact.file, artifact.sha256):
