@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-FURTHER_GATES = "the apply's own changes can lead to further gates, which need their own approval"
-"""Follows the gates of a plan. A restart on one host, for instance, moves tasks to the host that is restarted next."""
+FURTHER_GATES = "If tasks move to a host before its turn, the apply asks again."
+"""Follows the gates of a plan that end tasks. A restart on one host may move tasks to the host that is restarted next."""
 
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:

@@ -5,12 +5,30 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.section_history import describe_gate, expected_gates
+from runbook.records.expected_gates import expected_approvals
+from runbook.records.journal import Entry
+from runbook.remote.gates.cost import GateCost
+from runbook.remote.gates.cost_text import CostText
 from runbook.views.lines import Line
+from runbook.wording import FURTHER_GATES
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield the gates that a plan foresees."""
-    for gate in expected_gates(record.history.sections):
-        yield Line(describe_gate(gate))
-        yield from (Line(" | ".join(filter(None, row.values())), 1) for row in gate["table"])
+    approvals = expected_approvals(record.history.sections)
+    for approval in approvals:
+        yield Line(approval.heading, style="bold red" if approval.is_outage else "bold yellow")
+        yield from _writer(record).lines(approval.cost)
+    if approvals and record.history.outcome.is_failure:
+        yield Line("This list of gates is incomplete: a part of the plan failed.", style="yellow")
+    elif len(record.history.hosts) > 1 and any(approval.may_move_tasks for approval in approvals):
+        yield Line(FURTHER_GATES, style="dim")
+
+
+def cost_lines(record: ShownRecord, gate: Entry) -> Iterator[Line]:
+    """Yield what the gate of a `gate` or `gate_expected` entry costs, indented to follow a line that names it."""
+    return _writer(record).lines(GateCost.recorded(gate))
+
+
+def _writer(record: ShownRecord) -> CostText:
+    return CostText(record.hosts, record.verbose, f"`runbook record show {record.argument} --verbose`")

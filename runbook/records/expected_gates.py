@@ -1,0 +1,55 @@
+"""The gates that a plan foresees, as its briefing, its summaries and its report show them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory, expected_gates
+from runbook.remote.gates.cost import GateCost
+from runbook.remote.gates.cost_text import CostText
+
+
+@dataclass(frozen=True)
+class ExpectedApproval:
+    """A cost, and the entries of the gates of one section that ask for it."""
+
+    cost: GateCost
+    gates: list[Entry]
+
+    @property
+    def is_outage(self) -> bool:
+        return any(map(is_outage, self.gates))
+
+    @property
+    def may_move_tasks(self) -> bool:
+        """Whether tasks end whose successors may start on a host that is changed later."""
+        return any(app.is_share or not app.name for app in self.cost.apps)
+
+    @property
+    def heading(self) -> str:
+        """Such as `Outage in 5.2, needs approval (restart-docker)`."""
+        subject = "Outage" if self.is_outage else "Change"
+        if section := self.gates[0].get("section"):
+            subject += f" in {section}"
+        need = "2 approvers" if any("approvers" in gate for gate in self.gates) else "approval"
+        return f"{subject}, needs {need} ({', '.join(dict.fromkeys(gate['name'] for gate in self.gates))})"
+
+    def __str__(self) -> str:
+        return f"{self.heading}\n{CostText(rest='see the report').text(self.cost)}"
+
+
+def is_outage(gate: Entry) -> bool:
+    """Return whether a gate may interrupt a service. A rolling restart that keeps the quorum does not."""
+    return bool(gate.get("outage")) and not gate.get("rolling")
+
+
+def expected_approvals(sections: Iterable[SectionHistory]) -> list[ExpectedApproval]:
+    """Return what the apply of the plan in these sections will ask, outages first."""
+    approvals: dict[tuple[str, str, str], ExpectedApproval] = {}
+    for gate in expected_gates(sections):
+        cost = GateCost.recorded(gate)
+        key = gate["chapter"], gate.get("section", ""), repr(cost)
+        approvals.setdefault(key, ExpectedApproval(cost, [])).gates.append(gate)
+    return sorted(approvals.values(), key=lambda approval: not approval.is_outage)

@@ -1,0 +1,102 @@
+"""The cost of a gate as lines: in a plan, at a prompt, in a refusal, in a dialog and in a report."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from runbook.remote.gates.cost import AppCost, GateCost, SharedConsequence
+from runbook.views.lines import INDENT, Line
+from runbook.wording import first, plural
+
+NAMED = 5
+"""Maximum number of hosts, volumes or ids in a line."""
+STATELESS = 6
+"""Maximum number of lines for apps and containers without data. Those with data always have a line."""
+CONSEQUENCES = 8
+"""Maximum number of consequences in a text that points to the others."""
+
+
+def some(names: Sequence[str]) -> str:
+    """Return the first few of these names, and the number of the others."""
+    return first(names, NAMED if len(names) <= NAMED else NAMED - 2)
+
+
+@dataclass(frozen=True)
+class CostText:
+    """How to write a cost. `hosts` names hosts. With `verbose`, nothing is left out.
+
+    `rest`: where to find the consequences beyond `CONSEQUENCES`. Without it, as at a prompt, all are listed.
+    """
+
+    hosts: Callable[[Sequence[str]], str] = some
+    verbose: bool = False
+    rest: str = ""
+
+    def lines(self, cost: GateCost) -> Iterator[Line]:
+        """Yield the question, the consequences and the apps, indented to follow a heading."""
+        if cost.question:
+            yield Line(cost.question, 1)
+        yield from self._consequences(cost.consequences, 2 if cost.question else 1)
+        yield from self._apps(cost.apps)
+
+    def text(self, cost: GateCost) -> str:
+        """Return the `lines` as one text."""
+        return "\n".join(textwrap.indent(line.text, INDENT * line.depth) for line in self.lines(cost))
+
+    def _consequences(self, consequences: Sequence[SharedConsequence], depth: int) -> Iterator[Line]:
+        shown = consequences
+        if self.rest and not self.verbose and len(consequences) > CONSEQUENCES:
+            shown = consequences[: CONSEQUENCES - 1]
+        for consequence in shown:
+            text, *diff = consequence.text.split("\n")
+            yield Line(": ".join(filter(None, [self.hosts(consequence.hosts), text])), depth)
+            yield from (Line(row, depth + 1, literal=True) for row in diff)
+        if more := len(consequences) - len(shown):
+            yield Line(f"and {more:,} more: {self.rest}", depth)
+
+    def _apps(self, apps: Sequence[AppCost]) -> Iterator[Line]:
+        """Yield those with data, then unknown tasks, then the apps that lose the greatest part of their tasks."""
+        yield from (Line(self._app(app), 2, "bold") for app in apps if app.data)
+        stateless = sorted((app for app in apps if not app.data), key=lambda app: (bool(app.name), -_share(app)))
+        shown = stateless
+        if not self.verbose and len(stateless) > STATELESS:
+            shown = stateless[: STATELESS - 1]
+        yield from (Line(self._app(app), 2) for app in shown)
+        others: dict[tuple[str, str], list[AppCost]] = {}
+        for app in stateless[len(shown) :]:
+            others.setdefault(("more container" if app.is_container else "more task", app.fate), []).append(app)
+        for (noun, fate), group in others.items():
+            count = plural(sum(app.count for app in group), noun)
+            yield Line("; ".join(filter(None, [f"and {count}: {some([app.name for app in group])}", fate])), 2)
+
+    def _app(self, app: AppCost) -> str:
+        named = ", ".join if self.verbose else some
+        if app.is_container:
+            text = f"container {app.name}"
+        elif app.name:
+            text = f"{app.name}: {_amount(app)}"
+        else:
+            text = f"{plural(app.count, 'task')} of no known app ({named(app.ids)})"
+        if app.hosts:
+            text += f" on {self.hosts(app.hosts)}"
+        if app.data:
+            text += f"; data in {named(app.data)}"
+        return "; ".join(filter(None, [text, app.fate]))
+
+
+def _share(app: AppCost) -> float:
+    return app.count / (app.total or app.count)
+
+
+def _amount(app: AppCost) -> str:
+    if not app.is_share:
+        return plural(app.count, "task")
+    if app.total is None:
+        return f"{plural(app.count, 'task')} (total unknown)"
+    if app.total < app.count:
+        return f"{plural(app.count, 'task')} (Marathon lists {app.total:,})"
+    if app.total == 1:
+        return "its only task"
+    return f"{app.count:,} of {app.total:,} tasks"

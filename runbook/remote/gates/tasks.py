@@ -1,0 +1,53 @@
+"""The tasks and containers behind the ids in a gate's consequence."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+UNKNOWN_DATA = "volumes that are unknown"
+_TASK_ID = re.compile(r"([a-z0-9._-]+?)\.(?:instance-|marathon-)?[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?:\..+)?")
+
+
+@dataclass(frozen=True)
+class AffectedTask:
+    """A task, or with `is_container` a container that is no task. `app` is empty if it is unknown.
+
+    data: what it keeps outside its sandbox. fate: what becomes of it, if the gate does not state that for all tasks.
+    is_share: the gate compares the number of such tasks with all that Marathon runs for the app.
+    """
+
+    id: str
+    app: str = ""
+    data: tuple[str, ...] = ()
+    host: str = ""
+    fate: str = ""
+    is_container: bool = False
+    is_share: bool = True
+
+
+@dataclass(frozen=True)
+class TaskListing:
+    """The `passage` of a consequence that lists `tasks`. People read `words` in its place, and the apps below it."""
+
+    passage: str
+    tasks: tuple[AffectedTask, ...]
+    words: str = "the tasks below"
+
+
+def without_listings(consequence: str, listings: Iterable[TaskListing]) -> tuple[str, list[AffectedTask]]:
+    """Return a consequence without its lists of tasks, and those tasks. A listing that it does not quote is ignored."""
+    tasks: list[AffectedTask] = []
+    for listing in sorted(listings, key=lambda listing: -len(listing.passage)):
+        if listing.tasks and listing.passage and listing.passage in consequence:
+            consequence = listing.words.join(consequence.rsplit(listing.passage, 1))
+            tasks += listing.tasks
+    return consequence, tasks
+
+
+def app_of(task: str) -> str:
+    """Return the app in the id of a task of Marathon (`Task.Id` in its source); empty for any other id."""
+    if match := _TASK_ID.fullmatch(task):
+        return "/" + match[1].replace("_", "/")
+    return ""
