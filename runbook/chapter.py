@@ -347,12 +347,14 @@ class Chapter(metaclass=OpensParameterFile):
     def hosts(self, role: str | None = None) -> Hosts:
         """Return the hosts with a role, or all hosts. Their connections stay open until `finish()`."""
         if self._hosts is None:
+            from runbook.remote.engine.guarding import rules_of
             from runbook.remote.engine.undo_log import UndoLog
             from runbook.remote.hosts import Hosts  # a chapter that only uses HTTP need not load the engine
 
             hosts = Hosts.of(self._reachable, mode=self.mode, yes=self.yes)
             terminal = self._supervisor.ask if self._supervisor and self._terms.terminal else None
             approval = replace(hosts.approval, consent=self._terms.consent, terminal=terminal)
+            approval = replace(approval, count_tasks=lambda: rules_of(hosts, "marathon").count_tasks())
             targets = replace(self._scope.targets, read_only=hosts.targets.read_only)
             if self.site.allowed_signers is not None:
                 from runbook.records.approvals import SecondApproval

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 FURTHER_GATES = "If tasks move to a host before its turn, the apply asks again."
-"""Follows the gates of a plan that end tasks. A restart on one host may move tasks to the host that is restarted next."""
+"""Follows the gates of a plan that end tasks. Their successors may start on the host that is changed next."""
 
 
 def plural(count: int, noun: str, nouns: str | None = None) -> str:

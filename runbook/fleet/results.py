@@ -11,8 +11,8 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.coverage import Coverage
+from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import History
-from runbook.records.section_history import describe_gate, expected_gates
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
 """The states of a site besides the outcomes of records. `unhealthy`: the run ended well, the cluster works worse."""
@@ -78,7 +78,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             changed=counts["changed"],
             differing=counts["would_change"] + counts.get("may_change", 0),
             causes=tuple(dict.fromkeys(_causes(history, directory))),
-            gates=tuple(map(describe_gate, expected_gates(history.sections))),
+            gates=tuple(map(str, expected_approvals(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),
             versions={program: sorted(values) for program, values in versions.items()},
             change_started=history.outcome.is_failure and _has_started_change(directory),

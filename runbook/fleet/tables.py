@@ -15,7 +15,7 @@ from runbook.fleet.order import QUESTIONS
 from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
 from runbook.views import marks
 from runbook.views.marks import MARKS, PENDING, UNFINISHED, Mark, Tone
-from runbook.wording import FURTHER_GATES, first, plural
+from runbook.wording import first, plural
 
 if TYPE_CHECKING:
     from runbook.views.tables import Table
@@ -121,8 +121,7 @@ def _findings(history: FleetHistory, directory: Path) -> Iterator[str]:
     yield from _grouped((name, result.reason) for name, result in ended.items() if result.is_error)
     if gates := [(name, gate) for name, result in ended.items() for gate in result.gates]:
         yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
-        yield from (f"  {line}" for line in _grouped(gates))
-        yield FURTHER_GATES
+        yield from (f"  {line}" for text in _grouped(gates) for line in text.split("\n"))
 
 
 def _grouped(texts: Iterable[tuple[str, str]]) -> Iterator[str]:

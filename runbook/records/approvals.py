@@ -125,6 +125,7 @@ def _payload(approval: SecondApproval, request: GateRequest, answer: GateAnswer)
         "gate": request.name,
         "question": request.question,
         "table": request.rows,
+        **request.recorded_cost,
         "plan": request.plan,
         "reason": answer.reason,
         "asked": journal.utc_now(),

@@ -37,7 +37,8 @@ class ExpectedApproval:
         return f"{subject}, needs {need} ({', '.join(dict.fromkeys(gate['name'] for gate in self.gates))})"
 
     def __str__(self) -> str:
-        return f"{self.heading}\n{CostText(rest='see the report').text(self.cost)}"
+        cost = CostText(rest="see report.html in the record").text(self.cost)
+        return f"{self.heading}\n{cost}"
 
 
 def is_outage(gate: Entry) -> bool:

@@ -14,14 +14,17 @@ from pathlib import Path
 from runbook import outcomes
 from runbook.records import templates
 from runbook.records.coverage import Coverage
+from runbook.records.expected_gates import expected_approvals
 from runbook.records.filtering import Filtering
 from runbook.records.grouping import alike, diff_lines, is_notable
-from runbook.records.history import UNKNOWN, History, SectionHistory, expected_gates
+from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
+from runbook.remote.gates.cost import GateCost
+from runbook.remote.gates.cost_text import CostText
 from runbook.remote.modes import DIFFERING, Status
-from runbook.wording import first
+from runbook.wording import FURTHER_GATES, first
 
 COLUMNS = 12
 """Maximum number of hosts that have a column of their own in the table of a section."""
@@ -37,7 +40,9 @@ def render(directory: Path, history: History) -> str:
         chapters=[(chapter, outputs_of(directory, chapter)) for chapter in history.chapters],
         gates=list(chain.from_iterable(section.gates for section in history.sections)),
         coverage=Coverage.of(history),
-        expected=expected_gates(history.sections),
+        expected=expected_approvals(history.sections),
+        cost=lambda gate: CostText(rest="see the table").text(GateCost.recorded(gate)),
+        further_gates=FURTHER_GATES,
         unknown=UNKNOWN,
         software=sorted({name for versions in history.versions.values() for name in versions}),
         filtering=Filtering(history),

@@ -15,7 +15,8 @@ from rich.text import Text
 from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.coverage import Coverage
-from runbook.records.history import ChapterHistory, SectionHistory, expected_gates
+from runbook.records.expected_gates import expected_approvals
+from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
 from runbook.wording import chapter_heading
@@ -55,11 +56,7 @@ class Summary:
 
     def remarks(self) -> list[str]:
         """Return the lines below the table: the `limits`, and the gates that a plan foresees."""
-        gates = [
-            f"apply will ask at the gate {gate['name']}{' (outage)' * bool(gate.get('outage'))}: {gate['question']}"
-            for gate in expected_gates(self.chapter.sections)
-        ]
-        return [*self.limits(), *gates]
+        return [*self.limits(), *map(str, expected_approvals(self.chapter.sections))]
 
     def __rich__(self) -> Table:
         table = Table(
@@ -82,7 +79,8 @@ class Summary:
         remarks = "".join(f"<p>{html.escape(remark)}</p>" for remark in self.remarks())
         return (
             f'<div class="runbook-summary">{STYLE}<div class="rb"><table><caption>{html.escape(self.heading)}</caption>'
-            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>{remarks}</div>"
+            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>"
+            f'<div style="white-space:pre-wrap">{remarks}</div></div>'
         )
 
 

@@ -21,6 +21,7 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.step import Change, StateStep, check_name, check_path, host_of
 from runbook.remote.gates.request import GateRequest
+from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.probes import HOST_PROCESSES
 from runbook.remote.ssh.shell import quote
 from runbook.site import Role, Site
@@ -134,7 +135,7 @@ class Service(_Guarded):
     enabled: None leaves enablement as it is.
     restart_if_newer: the paths of the watched files.
     gate: the approval required for a restart or stop.
-    consequence: the side effects of a restart or stop, shown at the gate.
+    consequence: the side effects of a restart or stop, shown at the gate. listings: the tasks that it lists.
     gates_start: a start needs the gate too, because it may end what outlived the service.
     may_end_once: the process is expected to end just after its start; it is then started a second time.
     guard: returns what must hold just before a change, such as a quorum of the other hosts.
@@ -152,6 +153,7 @@ class Service(_Guarded):
     gate: str | None = None
     consequence: str = ""
     gates_start: bool = field(default=False, kw_only=True)
+    listings: tuple[TaskListing, ...] = field(default=(), repr=False, compare=False, kw_only=True)
     may_end_once: bool = field(default=False, kw_only=True)
 
     _DIRECTORIES: ClassVar = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
@@ -269,6 +271,7 @@ class Service(_Guarded):
             actions=tuple(actions),
             gate=self.gate if gated else None,
             consequence=self.consequence if gated else "",
+            listings=self.listings,
             after_crash="restart" in actions and not ends,
         )
 
@@ -313,7 +316,7 @@ class Service(_Guarded):
         runs = bool(self.read_daemon(state).instance)
         change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
         if self.gate and (runs or self.gates_start) and self._request.plan != former.details.get("approved"):
-            return change.with_gate(self.gate, self.consequence)
+            return change.with_gate(self.gate, self.consequence).listing(*self.listings)
         return change
 
     def last_log_lines(self, state: str) -> Sequence[str]:

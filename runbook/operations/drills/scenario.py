@@ -17,6 +17,7 @@ from runbook.errors import NoLeader
 from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table
 from runbook.operations.drain.plan import ending_tasks, leaving_data
 from runbook.operations.drills.removal import Removals
+from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.request import GateRequest
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.apps import minor_version
@@ -209,7 +210,10 @@ class Scenario:
         if self.moves:
             ending = "ends" if self.awaits_removal else "would end"
             clauses += [f"the removal of the slave {ending} {plural(len(self.moves), 'task')}"]
-        return ending_tasks(f"drill-{self.drill}", clauses, self.moves, self.table())
+        request = ending_tasks(f"drill-{self.drill}", clauses, self.moves, self.table())
+        tasks = {f"{move.app}: {move.task}": {"subject": "", "app": move.app, "task": move.task} for move in self.moves}
+        rows = [row | tasks.get(row["subject"], {}) for row in request.rows]
+        return replace(request, cost=GateCost.of(request.question, rows))
 
     def requests(self, site: Site) -> list[GateRequest]:
         """Return the gate of the drill, and `move-app-data` if a task can be replaced without its data."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -37,6 +37,9 @@ class DaemonRules(Protocol):
 
     def rollback_after(self) -> float:
         """Return the seconds after which a restart is rolled back if the daemon is not back."""
+
+    def count_tasks(self) -> Mapping[str, int]:
+        """Return the number of tasks of each app, for the cost of a gate; nothing if Marathon does not answer."""
 
 
 def rules_of(hosts: object, role: Role) -> DaemonRules:

@@ -17,6 +17,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.host import HostFacts
 from runbook.remote.diff import ABSENT, Differences, before_after
 from runbook.remote.gates.request import GateRequest
+from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.ssh.state_directory import Upload
 
 if TYPE_CHECKING:
@@ -45,6 +46,7 @@ class Change:
         containers, tags or tasks.
     foreseen_consequence: the same consequence in the words of a plan that could not know its details. The gate is asked
         in these words if the reviewed plan has them.
+    listings: the tasks that either consequence lists by id, so that the gate can name their apps.
     uncertain: the current state cannot be read yet, so the apply may find nothing to do.
     lists_tasks: the diff lists tasks that the gate names too. A reviewed plan compares them at that gate alone.
     kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
@@ -81,6 +83,7 @@ class Change:
     chosen: str = field(default="", kw_only=True)
     uncertain: bool = field(default=False, repr=False, compare=False, kw_only=True)
     foreseen_consequence: str = field(default="", repr=False, kw_only=True)
+    listings: tuple[TaskListing, ...] = field(default=(), repr=False, compare=False, kw_only=True)
 
     @property
     def gates(self) -> tuple[str, ...]:
@@ -95,6 +98,10 @@ class Change:
         return replace(
             self, gate=gate, further_gates=tuple(further), consequence=consequence, foreseen_consequence=foreseen
         )
+
+    def listing(self, *listings: TaskListing) -> Change:
+        """Return the change with more `listings`."""
+        return replace(self, listings=(*self.listings, *listings))
 
     def covering(self, *names: str | None) -> Change:
         """Return the change with gates that apply too, but are not asked: `gate` needs as many approvers as they do.

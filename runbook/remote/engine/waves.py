@@ -19,9 +19,11 @@ from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.engine.targets import Targets
 from runbook.remote.gates.approval import Approval
+from runbook.remote.gates.cost import STEP_COLUMNS, GateCost
 from runbook.remote.gates.limit import UNPLANNED
-from runbook.remote.gates.request import STEP_COLUMNS, DiffHashes, GateRequest, diff_hashes
+from runbook.remote.gates.request import DiffHashes, GateRequest, diff_hashes
 from runbook.remote.gates.rounds import ROUNDS, unsteady
+from runbook.remote.gates.tasks import TaskListing, without_listings
 from runbook.remote.ssh.relay import relay
 from runbook.remote.ssh.state_directory import Upload
 
@@ -172,6 +174,7 @@ class _GatedChange:
     consequence: str
     covers: tuple[str, ...]
     diffs: DiffHashes = field(compare=False)
+    listings: tuple[TaskListing, ...] = field(default=(), compare=False)
 
 
 def _gated(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterator[_GatedChange]:
@@ -182,7 +185,7 @@ def _gated(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterator[_Gated
             for other, written in changes:
                 if other is step or other.touches & step.activates:
                     diffs |= diff_hashes((host, other.label, request.question), other.reviewed(written))
-            yield _GatedChange(request.name, host, step.label, request.question, request.covers, diffs)
+            yield _GatedChange(request.name, host, step.label, request.question, request.covers, diffs, change.listings)
 
 
 def _request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
@@ -192,7 +195,17 @@ def _request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
     table = pd.DataFrame([(item.host, item.label, item.consequence) for item in changes], columns=list(STEP_COLUMNS))
     covers = tuple(dict.fromkeys(name for item in changes for name in item.covers))
     diffs = frozenset(pair for item in changes for pair in item.diffs)
-    return GateRequest(gate, f"{gate} on {hosts}", table, covers, diffs)
+    return GateRequest(gate, f"{gate} on {hosts}", table, covers, diffs, cost=_cost(changes))
+
+
+def _cost(changes: Sequence[_GatedChange]) -> GateCost | None:
+    """Return the cost with apps in place of the ids of tasks; None if the changes list no task."""
+    rows, tasks = [], []
+    for item in changes:
+        consequence, listed = without_listings(item.consequence, item.listings)
+        rows.append({"host": item.host, "step": item.label, "consequence": consequence})
+        tasks += [replace(task, host=item.host) for task in listed]
+    return GateCost.of("", rows, tasks) if tasks else None
 
 
 def foresee(approval: Approval, runs: Sequence[HostRun]) -> None:

@@ -7,7 +7,7 @@ question, the table shown, and the SHA-256 of both. An approval is valid for tha
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
@@ -18,6 +18,7 @@ from runbook.events import emit, emit_progress
 from runbook.interactive import is_interactive, operator
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.limit import UNPLANNED, ProposedChange
 from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
 from runbook.remote.gates.rounds import cleared
@@ -31,6 +32,10 @@ BUTTON_DEADLINE = 600.0
 """Seconds to wait for the press of a button."""
 WITHOUT_OUTAGE = frozenset({"abdicate-marathon", "collect-garbage", "delete-tag", "drain-slave", "overwrite-tags"})
 """The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
+ROLLING = frozenset({"activate-foreign-flags", "change-setting", "drop-settings", "upgrade"})
+"""The gates of restarts on one host at a time. If such a restart ends tasks, it has another gate as well."""
+_REDUNDANT = {"zookeeper": 3, "mesos_master": 3, "marathon": 2}
+"""The number of hosts with which a service outlasts the restart of one."""
 
 Plan = TypeVar("Plan")
 
@@ -43,6 +48,9 @@ class Approval:
     `two_persons` also need a second person: `second` waits for one, and returns the name or None. `terminal`
     asks the person at the terminal, if there is one; its second argument is `require_reason`. If all gates of
     the runbook need two persons, so does every other gate, except those in `one_person`.
+
+    For the cost of a gate: `count_tasks` returns the number of tasks by app, and `is_redundant` is whether every
+    service keeps its quorum during a rolling restart.
     """
 
     yes: bool = False
@@ -53,13 +61,18 @@ class Approval:
     consent: Consent = field(default_factory=Consent)
     terminal: Callable[[GateRequest, bool], GateAnswer] | None = None
     one_person: frozenset[str] = field(default=frozenset(), kw_only=True)
+    count_tasks: Callable[[], Mapping[str, int]] = field(default=dict, repr=False, compare=False, kw_only=True)
+    is_redundant: bool = field(default=False, repr=False, compare=False, kw_only=True)
 
     @classmethod
     def of(cls, site: Site, yes: bool = False) -> Approval:
         """Return the rules of a site."""
         two_persons = frozenset(gate for gate, count in site.approvers.items() if count > 1)
         one_person = frozenset(site.approvers) - two_persons
-        return cls(yes, site.approvals, site.require_reason, two_persons, one_person=one_person)
+        is_redundant = not any(0 < len(site.having(role)) < least for role, least in _REDUNDANT.items())
+        return cls(
+            yes, site.approvals, site.require_reason, two_persons, one_person=one_person, is_redundant=is_redundant
+        )
 
     def needs_two(self, gate: str) -> bool:
         """Return whether a second person must approve a gate, because of its own rule or that of a lesser gate."""
@@ -70,11 +83,11 @@ class Approval:
 
     def require(self, request: GateRequest) -> GateAnswer:
         """`ask` for approval of a request."""
-        return self.ask(request.name, request.question, request.evidence, request.covers, request.diffs)
+        return self.ask(request.name, request.question, request.evidence, request.covers, request.diffs, request.cost)
 
     def expect(self, request: GateRequest) -> None:
         """`foresee` a request."""
-        self.foresee(request.name, request.question, request.evidence, request.covers, request.diffs)
+        self.foresee(request.name, request.question, request.evidence, request.covers, request.diffs, request.cost)
 
     def ask(
         self,
@@ -83,14 +96,15 @@ class Approval:
         evidence: pd.DataFrame | None = None,
         covers: tuple[str, ...] = (),
         diffs: DiffHashes = frozenset(),
+        cost: GateCost | None = None,
     ) -> GateAnswer:
         """Ask for approval of the gate `name`, and return the answer.
 
         `question` states what will be done and what it affects; `evidence` lists the hosts, containers or tasks. For
-        `covers` and `diffs` see `GateRequest`. Raises GateRefused if the gate is not approved.
+        `covers`, `diffs` and `cost` see `GateRequest`. Raises GateRefused if the gate is not approved.
         """
-        request = GateRequest(name, question, evidence, covers, diffs)
         require_fresh_facts()
+        request = self._with_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
         answer = self._answer(request)
         second, problem = None, None
         if answer.approved and any(map(self.needs_two, request.gates)):
@@ -114,9 +128,10 @@ class Approval:
         evidence: pd.DataFrame | None = None,
         covers: tuple[str, ...] = (),
         diffs: DiffHashes = frozenset(),
+        cost: GateCost | None = None,
     ) -> None:
         """Record in a plan that its apply will `ask` this."""
-        request = GateRequest(name, question, evidence, covers, diffs)
+        request = self._with_totals(GateRequest(name, question, evidence, covers, diffs, cost=cost))
         emit(
             event="gate_expected",
             name=request.name,
@@ -127,7 +142,9 @@ class Approval:
             plan=request.plan,
             table=request.rows,  # all of them: this entry may approve them
             **_covered(request),
+            **request.recorded_cost,
             **({"diffs": sorted(map(list, diffs))} if diffs else {}),
+            **({"rolling": True} if self.is_redundant and ROLLING.issuperset(request.gates) else {}),
             **({"approvers": 2} if any(map(self.needs_two, request.gates)) else {}),
         )
 
@@ -162,6 +179,11 @@ class Approval:
         """Return the context in which to make changes that have passed their gates (`PlanLimit.making`)."""
         return self.consent.limit.making(changes) if self.consent.limit else nullcontext()
 
+    def _with_totals(self, request: GateRequest) -> GateRequest:
+        if not any(app.is_share for app in request.shown_cost.apps):
+            return request
+        return replace(request, cost=request.shown_cost.among(self.count_tasks()))
+
     def _answer(self, request: GateRequest) -> GateAnswer:
         if self.yes and not self.require_reason:
             return GateAnswer(True, "--yes", self.consent.reason)
@@ -194,6 +216,7 @@ class Approval:
             **({"rows": len(request.rows)} if len(request.rows) > RECORDED else {}),
             **({} if second is None else {"second": second}),
             **_covered(request),
+            **request.recorded_cost,
         )
 
     def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
@@ -206,6 +229,8 @@ class Approval:
         if is_interactive():
             return GateRefused("\n".join(lines), "the change was not made; run the cell again to be asked again")
         lines.append(f"plan: {request.plan}")
+        if request.name == UNPLANNED:
+            return GateRefused("\n".join(lines), "plan again, review the new plan, and apply that")
         lists = "approvals" if request.name in GATES else "both own_gates and approvals"
         add = f"add '{request.name}' to {lists} in the parameters"
         hint = f"run with --approve {request.name} or --yes, or {add},"

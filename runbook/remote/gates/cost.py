@@ -6,6 +6,7 @@ and is part of no hash.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Self
@@ -66,7 +67,7 @@ class GateCost:
             else:
                 hosts.setdefault(_described(row, "host"), []).append(row.get("host", ""))
         consequences = [SharedConsequence(text, _distinct(names)) for text, names in hosts.items()]
-        if rows and set(rows[0]) == set(STEP_COLUMNS):
+        if rows and set(rows[0]) == set(STEP_COLUMNS) and re.fullmatch(r"\S+ on \S+(, \S+)*", question):
             question = ""
         return cls(mask_message(question), consequences, _by_app(affected))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from runbook.remote.gates.cost import AppCost, GateCost, SharedConsequence
 from runbook.views.lines import INDENT, Line
@@ -44,6 +44,13 @@ class CostText:
     def text(self, cost: GateCost) -> str:
         """Return the `lines` as one text."""
         return "\n".join(textwrap.indent(line.text, INDENT * line.depth) for line in self.lines(cost))
+
+    def asking(self, question: str, cost: GateCost) -> str:
+        """Return the question of a gate and, on further lines, its cost."""
+        if not cost.question:  # it is `GATE on HOSTS`
+            gate, word, hosts = question.partition(" on ")
+            question = gate + word + self.hosts(hosts.split(", "))
+        return f"{question}\n{self.text(replace(cost, question=''))}".rstrip()
 
     def _consequences(self, consequences: Sequence[SharedConsequence], depth: int) -> Iterator[Line]:
         shown = consequences

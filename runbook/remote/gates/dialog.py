@@ -70,7 +70,11 @@ def _typed(request: GateRequest, require_reason: bool) -> GateAnswer:
 
 def _content(request: GateRequest) -> str:
     table = "" if request.evidence is None else Table(request.evidence).static_html(RECORDED)
-    return f"<p>{html.escape(request.question)}</p><div class='runbook-gate-table'>{table}</div>"
+    table = f"<div class='runbook-gate-table'>{table}</div>"
+    if not request.shown_cost.apps:
+        return f"<p>{html.escape(request.question)}</p>{table}"
+    cost = f"<p style='white-space:pre-wrap'>{html.escape(request.text)}</p>"
+    return f"{cost}<details><summary>Every task and container</summary>{table}</details>"
 
 
 def answer_html(request: GateRequest, answer: GateAnswer) -> str:

@@ -15,7 +15,8 @@ from dataclasses import asdict, dataclass, field, replace
 from runbook.events import emit
 from runbook.hashing import sha256
 from runbook.remote.diff import masked_diff
-from runbook.remote.gates.request import STEP_COLUMNS, GateRequest
+from runbook.remote.gates.cost import STEP_COLUMNS
+from runbook.remote.gates.request import GateRequest
 from runbook.secrets import redact
 
 UNPLANNED = "unplanned-change"

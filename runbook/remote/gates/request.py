@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from runbook.hashing import sha256
+from runbook.remote.gates.cost import STEP_COLUMNS, GateCost
+from runbook.remote.gates.cost_text import CostText
 from runbook.secrets import mask_message
-from runbook.views.tables import folded, text_rows
+from runbook.views.tables import text_rows
 
 if TYPE_CHECKING:
     import pandas as pd
 
 RECORDED = 200
 """Maximum number of rows of a gate's table that are shown, and recorded with the answer. Garbage may have thousands."""
-STEP_COLUMNS = ("host", "step", "consequence")
-"""The columns of the table for steps on hosts, in which each row is a consequence of its own."""
 LESSER_GATES = {
     "move-app-data": ("restart-stateful-app", "change-app"),
     "restart-stateful-app": ("change-app",),
@@ -37,6 +37,7 @@ class GateRequest:
 
     covers: other gates that apply to the change, and that this approval includes.
     diffs: what the change writes, which a reviewed plan must have shown.
+    cost: the same for people, if the table alone does not show the apps. It is not hashed.
     """
 
     name: str
@@ -44,6 +45,7 @@ class GateRequest:
     evidence: pd.DataFrame | None = None
     covers: tuple[str, ...] = ()
     diffs: DiffHashes = frozenset()
+    cost: GateCost | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "question", mask_message(self.question))
@@ -61,12 +63,20 @@ class GateRequest:
         rows = [] if self.evidence is None else text_rows(self.evidence)
         return [{name: mask_message(cell) for name, cell in row.items()} for row in rows]
 
+    @cached_property
+    def shown_cost(self) -> GateCost:
+        """What people read in place of the table."""
+        return self.cost or GateCost.of(self.question, self.rows)
+
+    @property
+    def recorded_cost(self) -> dict[str, Any]:
+        """The field that `GateCost.recorded` reads, unless the table is enough for it."""
+        return {"cost": asdict(self.cost)} if self.cost else {}
+
     @property
     def text(self) -> str:
-        """The question and the table, for a terminal. Secrets are masked before lines are wrapped."""
-        import pandas as pd
-
-        return "\n".join([self.question, *([folded(pd.DataFrame(self.rows))] if self.rows else [])])
+        """The question and, on further lines, the cost. Secrets are masked."""
+        return CostText().asking(self.question, self.shown_cost)
 
     @property
     def hosts(self) -> list[str]:

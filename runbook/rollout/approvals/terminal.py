@@ -15,6 +15,7 @@ from rich.console import Console
 from rich.text import Text
 
 from runbook.remote.gates.request import GateAnswer
+from runbook.views.lines import Line, fitted
 
 HOW = "terminal"
 ANSWERS = {"yes": True, "no": False, "n": False, "": False}
@@ -49,7 +50,8 @@ class Terminal:
         with self.paused():
             termios.tcflush(self.keyboard, termios.TCIFLUSH)  # what was typed before the question is no answer to it
             self.console.print(Text(f"\ngate {gate}", style="bold yellow"))
-            self.console.print(Text(_printable(consequences)), soft_wrap=True)
+            for row in fitted([Line(_printable(consequences))], self.console.width):
+                self.console.print(row, soft_wrap=True)
             line = self._line("Approve? Type yes or no: ")
             while line is not None and line.lower() not in ANSWERS:
                 line = self._line("Type yes or no: ")

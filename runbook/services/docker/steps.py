@@ -122,7 +122,7 @@ class DockerPackage(Package):
         effect = f"ends {workload}" if workload.at_stake else "runs no container"
         change = gated(change, hop, "; ".join([f"the package restarts Docker, which {effect}", *notes]))
         if workload.at_stake:
-            change = change.with_gate(RESTART)
+            change = change.with_gate(RESTART).listing(workload.listing)
         if is_unknown:
             reason = docker.launch.problem or "its process was not found"
             summary = f"{change.summary}; an apply refuses this: could not determine the settings of Docker: {reason}"
@@ -158,8 +158,8 @@ class DockerUnit(PackagedDaemon):
         change, workload = Change("restart", actions=("restart",)), Workload.of(host_of(state))
         is_approved = workload.containers and set(workload.containers) <= set(former.details["containers"].split("\n"))
         if workload.at_stake and not is_approved:
-            return change.with_gate(RESTART, f"the rollback restarts Docker, which ends {workload}")
-        return change
+            change = change.with_gate(RESTART, f"the rollback restarts Docker, which ends {workload}")
+        return change.listing(workload.listing)
 
 
 @dataclass(frozen=True)
@@ -209,7 +209,7 @@ class DockerService(DockerUnit):
             is_rewritten = any(_is_setting(path) for path in pending - foreseen)
             ended = Workload.of(host).ended(docker.next_restores and not is_rewritten)
             if ended.at_stake:
-                change = change.with_gate(RESTART, f"the restart ends {ended}")
+                change = change.with_gate(RESTART, f"the restart ends {ended}").listing(ended.listing)
         starts_another = "start" in change.actions and docker.is_read
         return docker.guarded(change) if "restart" in change.actions or starts_another else change
 

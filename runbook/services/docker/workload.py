@@ -19,6 +19,7 @@ from runbook.facts.docker import UNIT, DockerInfo, docker_daemon
 from runbook.facts.files import text_of
 from runbook.facts.processes import TASK_ID
 from runbook.facts.units import NO_UNIT, Unit
+from runbook.remote.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.host_data import host_data
 from runbook.steps.containers import TASK_PREFIX
@@ -90,6 +91,18 @@ class Workload:
             return self
         tasks = tuple(container for container in self.containers if container.startswith(TASK_PREFIX))
         return replace(self, containers=tasks, data={name: data for name, data in self.data.items() if name in tasks})
+
+    @property
+    def listing(self) -> TaskListing:
+        """The containers that `str()` names."""
+        return TaskListing(str(self), tuple(map(self._affected, self.containers)), "the containers below")
+
+    def _affected(self, container: str) -> AffectedTask:
+        app, data = self.apps.get(container, ""), self.data.get(container)
+        is_task = bool(app) or container.startswith(TASK_PREFIX)
+        fate = "a successor on another host lacks this data" if is_task and data else ""
+        name = container if is_task else container.partition(" ")[0]
+        return AffectedTask(name, app, (UNKNOWN_DATA,) if data is None else data, fate=fate, is_container=not is_task)
 
     def __str__(self) -> str:
         """Describe the containers and their data for a gate. The text changes only if they do."""

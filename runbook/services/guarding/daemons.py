@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import math
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.containers import BY_HAND
+from runbook.services.common.http.client import Timeouts
 from runbook.services.docker import steps as docker
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, daemon_states
@@ -20,6 +23,8 @@ from runbook.services.docker.workload import REMEMBER
 from runbook.services.guarding.step import JudgedStep
 from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.checks import Instances, can_spare
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.model import MarathonTask
 from runbook.services.mesos import slaves
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.checks import MasterEnsemble
@@ -72,6 +77,15 @@ class _Rules(ABC):
 
     def rollback_after(self) -> float:
         return math.inf
+
+    def count_tasks(self) -> Mapping[str, int]:
+        if not self.site.having("marathon"):
+            return {}
+        try:
+            with Marathon.of(self.site, timeouts=Timeouts(connect=2.0, read=5.0, whole=10.0)) as client:
+                return Counter(task.app for task in map(MarathonTask.of, client.tasks()) if task.may_run)
+        except RunbookError:
+            return {}
 
     @abstractmethod
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:

@@ -152,7 +152,7 @@ class JudgedStep(Restartable):
 def _with_gates_of(judged: Change, change: Change) -> Change:
     for position, gate in enumerate(judged.gates):
         change = change.with_gate(gate, "" if position else judged.consequence)
-    return change.covering(*judged.covered_gates)
+    return change.covering(*judged.covered_gates).listing(*judged.listings)
 
 
 def _is_installed(step: Step, host: HostFacts) -> bool:

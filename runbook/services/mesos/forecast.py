@@ -29,6 +29,7 @@ from runbook.facts.logs import JournalLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
 from runbook.facts.units import NO_UNIT, Unit, UnitState
 from runbook.remote.engine.step import Change, state_on
+from runbook.remote.gates.tasks import AffectedTask, TaskListing, app_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.flag_source import Edit
@@ -80,7 +81,7 @@ class Forecast:
     `flags`: its flags, if they were read. `unit_ends_tasks`: whether systemd would end executors together with the
     slave, because they are in the cgroup of its unit (KillMode in systemd.kill(5)). `start`: the planned start, with
     the gates of its settings. `refusal`: why that start is refused. `destructive`: whether the last start of any slave
-    ended a task.
+    ended a task. `executor_listings`: the apps of `executors`.
     """
 
     host: str
@@ -101,6 +102,7 @@ class Forecast:
     start: Change | None = field(default=None, compare=False, repr=False)
     refusal: str = ""
     destructive: bool = False
+    executor_listings: tuple[TaskListing, ...] = field(default=(), repr=False, compare=False, kw_only=True)
 
     @property
     def abandons_tasks(self) -> bool:
@@ -134,6 +136,15 @@ class Forecast:
             return f"{UNIFIED_CGROUP}; this start may end: {tasks}"
         return tasks and f"the restart ends the tasks of frameworks without checkpointing: {tasks}"
 
+    def listings(self, destructive: bool = False) -> tuple[TaskListing, ...]:
+        """Return the tasks that `describe_loss` and `interruption` may name."""
+        endangered = self.endangered(destructive)
+        return (
+            TaskListing(describe_loss(self.tasks), _affected(self.live), "the tasks below are lost"),
+            TaskListing("; ".join(map(str, endangered)), _affected(endangered)),
+            *self.executor_listings,
+        )
+
     @property
     def needs_reset(self) -> bool:
         """Whether the slave will be started with settings that Mesos refuses for its current registration."""
@@ -166,6 +177,10 @@ class Forecast:
         if self.known_from and self.docker and self.unified_cgroup:
             return f"⚠ restarts; {UNIFIED_CGROUP}"
         return "✓ restarts, its tasks continue" if self.known_from else "⚠ unknown until it is started"
+
+
+def _affected(tasks: Iterable[TaskRecord]) -> tuple[AffectedTask, ...]:
+    return tuple(AffectedTask(task.id, app_of(task.id), task.data) for task in tasks)
 
 
 def table(forecasts: Iterable[Forecast]) -> Table:
@@ -302,7 +317,15 @@ def _forecast(
         if executors and not lost:  # the slave is stopped or does not answer, but its executors outlive it
             lost = None
         return Forecast(
-            host.name, "", restarts, work_dir=work_dir, docker=docker, tasks=lost, executors=executors, flags=read
+            host.name,
+            "",
+            restarts,
+            work_dir=work_dir,
+            docker=docker,
+            tasks=lost,
+            executors=executors,
+            executor_listings=workload.listings(),
+            flags=read,
         )
     lost = None if tasks is None else tasks.get(slave_id)  # a slave that is not listed may still run tasks
     if _is_computed(flags):
@@ -320,6 +343,7 @@ def _forecast(
         unified_cgroup=_misreads_cgroups(site) and _has_unified_cgroup(facts),
         has_destroyed=_has_destroyed(site, facts),
         executors=workload.running(slave_id),
+        executor_listings=workload.listings(slave_id),
         flags=read,
         unit_ends_tasks=workload.has_executor_in(SLAVE) and _kills_cgroup(read),
         refusal=refusal,

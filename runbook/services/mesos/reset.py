@@ -14,10 +14,11 @@ from runbook.facts.files import LinkStatus
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.checks import Precondition
 from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.ssh.shell import quote
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave_info import Incompatibility
-from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described
+from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of
 from runbook.steps import Service
 from runbook.wording import plural
 
@@ -45,7 +46,7 @@ class ResetSlaveMetadata(Step):
     The step stops the slave and removes only the link `<work_dir>/meta/slaves/latest`, because a work_dir may also
     contain the replicated log of a master. `differences`: the settings that Mesos refuses. `tasks`: the tasks that will
     be lost; None if no leader can list them, in which case the host lists its executors. `requires`: what must hold
-    just before the reset.
+    just before the reset. `listings`: the apps of `tasks`.
     """
 
     work_dir: str
@@ -53,6 +54,7 @@ class ResetSlaveMetadata(Step):
     differences: tuple[Incompatibility, ...]
     tasks: tuple[str, ...] | None
     requires: tuple[Precondition, ...] = field(default=(), compare=False, repr=False)
+    listings: tuple[TaskListing, ...] = field(default=(), repr=False, compare=False, kw_only=True)
 
     @property
     def path(self) -> str:
@@ -80,14 +82,16 @@ class ResetSlaveMetadata(Step):
             f"+{difference.what}: {difference.desired or '(none)'}\n"
             for difference in self.differences
         )
-        loss = describe_loss(self.tasks)
+        loss, listings = describe_loss(self.tasks), self.listings
         if self.tasks is None and (executors := MesosWorkload.read(host).running(self.slave_id)):
             loss += f"; the host runs {', '.join(executors)}"
+            listings = MesosWorkload.read(host).listings(self.slave_id)
         return Change(
             f"reset: {'unknown tasks' if self.tasks is None else plural(len(self.tasks), 'task')} lost",
             f"{diff}-{self.path} -> {self.slave_id}\n" + "".join(f"-task {task}\n" for task in self.tasks or ()),
             observed=self.slave_id,
             lists_tasks=True,
+            listings=listings,
             gate=RESET,
             consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
         )
@@ -150,6 +154,7 @@ class EndLeftoverTasks(Step):
             actions=tuple(actions),
             gate=RESET,
             consequence=f"these run outside Mesos and will be ended: {_names(executors)}",
+            listings=listings_of(executors, is_share=False),
         )
 
     def leftovers(self, state: str) -> Iterator[RunningExecutor]:
@@ -196,13 +201,14 @@ class EndSlaveTasks(EndLeftoverTasks):
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
         change, host = super().plan(state, pending), host_of(state)
-        doomed = [_names(list(self.leftovers(state)))] if change else []
+        executors = list(self.leftovers(state))
+        doomed = [_names(executors)] if change else []
         is_registered = self.slave_id and registered_id(host, self.work_dirs[0]) == self.slave_id
         if is_registered and (host.value(Unit(SLAVE)) or NO_UNIT).active in _TAKES_TASKS:
             change = change or Change("stop the slave", gate=RESET)
             doomed.append("tasks that Mesos starts there until the slave has stopped")
         consequence = f"these are ended before the slave registers again: {', and '.join(doomed)}"
-        return change and replace(change, consequence=consequence, lists_tasks=True)
+        return change and replace(change, consequence=consequence, lists_tasks=True, listings=listings_of(executors))
 
     def script(self, change: Change) -> str:
         script = f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
@@ -219,8 +225,9 @@ class StopSlave(Service):
         change = super().plan(state, pending)
         if change is None or "stop" not in change.actions:
             return change
-        lost = ", ".join(MesosWorkload.read(host_of(state)).running()) or "none runs"
-        return replace(change, consequence=f"{change.consequence}: {lost}")
+        workload = MesosWorkload.read(host_of(state))
+        lost = ", ".join(workload.running()) or "none runs"
+        return replace(change, consequence=f"{change.consequence}: {lost}").listing(*workload.listings())
 
 
 def _names(executors: Sequence[RunningExecutor]) -> str:

@@ -188,11 +188,12 @@ def gated(service: Service, forecast: Forecast, destructive: bool = False) -> Se
 
     `destructive`: restarts are known to end tasks (`destroying`).
     """
+    listings = forecast.listings(destructive)
     if forecast.abandons_tasks:
         loss = describe_loss(forecast.tasks, forecast.executors)
-        return replace(service, gate=RESET, consequence=loss, gates_start=True)
+        return replace(service, gate=RESET, consequence=loss, gates_start=True, listings=listings)
     if interruption := forecast.interruption(destructive):
-        return replace(service, gate=INTERRUPT, consequence=interruption, gates_start=True)
+        return replace(service, gate=INTERRUPT, consequence=interruption, gates_start=True, listings=listings)
     return service
 
 
@@ -226,7 +227,8 @@ def start_steps(
     end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
     if forecast.needs_reset:
         registered = forecast.work_dir, forecast.slave_id
-        reset = end_tasks, ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
+        removal = ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (guards.led(site),))
+        reset = end_tasks, replace(removal, listings=forecast.listings())
     elif not forecast.slave_id and forecast.restarts:
         reset = (end_tasks,)
     if flags.elsewhere and (reset or upgrade):

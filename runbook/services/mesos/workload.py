@@ -22,6 +22,7 @@ from runbook.facts.processes import Environments, Process
 from runbook.facts.system import ReaderId
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing, app_of
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, with_data
@@ -134,6 +135,10 @@ class MesosWorkload:
             names.append(_UNLISTED)
         return tuple(names)
 
+    def listings(self, slave_id: str = "") -> tuple[TaskListing, ...]:
+        """Return the tasks that `running` names."""
+        return listings_of([executor for executor in self.executors() if slave_id in ("", executor.slave_id)])
+
     def has_executor_in(self, unit: str) -> bool:
         """Return whether a process of an executor is in the cgroup of a service."""
         return any(process.slave_id and f"/{unit}.service" in process.cgroups for process in self.processes)
@@ -157,6 +162,14 @@ def described(executors: Iterable[RunningExecutor]) -> list[str]:
     for executor in executors:
         data.setdefault(executor.executor, set()).update(executor.data)
     return [f"{name}{with_data(sorted(data[name]))}" for name in sorted(data)]
+
+
+def listings_of(executors: Sequence[RunningExecutor], *, is_share: bool = True) -> tuple[TaskListing, ...]:
+    """Return the tasks that `described` names, for a list with commas and for one with semicolons."""
+    tasks = tuple(
+        AffectedTask(item.executor, app_of(item.executor), item.data, is_share=is_share) for item in executors
+    )
+    return tuple(TaskListing(separator.join(described(executors)), tasks) for separator in (", ", "; "))
 
 
 def _processes(host: HostFacts) -> Iterator[MesosProcess]:
@@ -204,7 +217,7 @@ def _container(
         return MesosContainer(listed.name, listed.image)
     slave_id, run = match[1] or "", match[2]  # the path of a sandbox ends with the id of its run
     executor = run
-    data: tuple[str, ...] = ("volumes that are unknown",)
+    data: tuple[str, ...] = (UNKNOWN_DATA,)
     if isinstance(details, Found):
         mounts = details.value.inspected.get("Mounts") or ()
         data = host_data({"Mounts": mounts})

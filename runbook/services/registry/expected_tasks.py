@@ -49,10 +49,8 @@ class ExpectedTasks:
     def describe(self, workload: Workload) -> str:
         """Describe what a restart stops. The text is the same whichever tasks of these apps are in `workload`."""
         parts = []
-        others = tuple(container for container in workload.containers if not self._includes(container, workload))
-        if others or workload.silent:
-            data = {container: workload.data.get(container) for container in others}
-            parts.append(str(replace(workload, containers=others, data=data)))
+        if (others := self.others(workload)).at_stake:
+            parts.append(str(others))
         parts.append(f"every task that Marathon has started on this host by then for {', '.join(self.data)}")
         for app, places in self.data.items():
             if places:
@@ -60,6 +58,11 @@ class ExpectedTasks:
         if any(self.data.values()):
             parts.append("a task that Marathon starts on another host does not have its data")
         return "; ".join(parts)
+
+    def others(self, workload: Workload) -> Workload:
+        """Return the part of a workload that is no task of these apps."""
+        others = tuple(container for container in workload.containers if not self._includes(container, workload))
+        return replace(workload, containers=others, data={name: workload.data.get(name) for name in others})
 
     def _includes(self, container: str, workload: Workload) -> bool:
         """Return whether a container is a task of one of the apps, and keeps no other data than that declares."""

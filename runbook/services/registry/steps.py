@@ -415,6 +415,8 @@ class DockerWithTrust(docker_steps.DockerUnit):
         is_up = self.unit_on(host).sub != "auto-restart"  # between two crashes there is no process to signal
         if change is None or "restart" not in change.actions:
             return change
+        if self.tasks:
+            change = change.listing(self.tasks.others(workload).listing)
         if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
             if foreseen and step.gate:
                 change = replace(change, foreseen_consequence=change.consequence.replace(step.consequence, foreseen))
@@ -440,7 +442,9 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if not workload.docker_runs:
             return self
         if workload.at_stake:
-            return replace(self, gate=docker_steps.RESTART, consequence=_stopping(workload))
+            return replace(
+                self, gate=docker_steps.RESTART, consequence=_stopping(workload), listings=(workload.listing,)
+            )
         return replace(self, gate=None, consequence="")
 
     def script(self, change: Change) -> str:
