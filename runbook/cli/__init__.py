@@ -15,20 +15,11 @@ import click
 
 from runbook import __version__
 from runbook._released import checkout
+from runbook.cli import overview
+from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
 from runbook.rollout.startup import skip_iri_grammar
 from runbook.stdio import VISIBLE, robust_output
-
-EXIT_STATUSES: Mapping[str, str] = {
-    "0": "no errors, no drift",
-    "1": "a chapter failed; a host is not ready, or that is unknown (`check`); a record was modified, or cannot be "
-    "resumed; the cluster is locked or cannot be locked",
-    "2": "parameters or usage refused, or a named record, backup directory or bundle does not exist; nothing was done",
-    "3": "`verify` found drift",
-    "4": "a chapter died: its kernel was killed or a cell timed out, or the rollout was stopped between two chapters",
-    "129, 130, 143": "ended by SIGHUP, Ctrl-C or SIGTERM; the record is closed",
-}
-"""What the exit statuses of all commands mean."""
 
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",
@@ -53,7 +44,7 @@ COMMANDS: Mapping[str, str] = {
     "status": "status",
     "verify": "rollout",
 }
-"""The module of this package that has the command. It is imported when the command is run, or listed in the help."""
+"""The module of this package that has the command. It is imported when the command is run."""
 DRY_RUN = ("--check", "--dry", "--dry-run", "--noop")
 """What other tools call a run that changes nothing."""
 
@@ -106,9 +97,12 @@ class Commands(click.Group):
             ctx.fail(f"No such command {args[0]!r}. Did you mean {similar[0]!r}?")
         return super().resolve_command(ctx, args)
 
-    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Exit status"):
-            formatter.write_dl(list(EXIT_STATUSES.items()))
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        plugins = {}
+        for name in self.list_commands(ctx):
+            if name not in overview.LISTED and (command := self.get_command(ctx, name)) and not command.hidden:
+                plugins[name] = command.short_help or ""
+        overview.write_commands(formatter, plugins)
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
         skip_iri_grammar()
@@ -132,7 +126,7 @@ class Commands(click.Group):
             raise Refused("interrupted", 130) from error
 
 
-@click.group(cls=Commands, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(cls=Commands, epilog=overview.EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
 @click.version_option(__version__, package_name="runbook")
 def main() -> None:
-    """Roll out, verify and operate a ZooKeeper, Mesos, Marathon, Docker and registry cluster."""
+    """Set up and operate a cluster of ZooKeeper, Mesos, Marathon and Docker."""

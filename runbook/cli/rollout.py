@@ -12,6 +12,7 @@ import click
 from runbook.cli import completion
 from runbook.cli.common import FILE, json_option, mode_option, print_json, print_table, site_argument
 from runbook.cli.gates import gate_options
+from runbook.cli.overview import CommandWithStatuses
 from runbook.cli.running import FIXED as FIXED
 from runbook.cli.running import Invocation, run_options
 
@@ -40,7 +41,7 @@ def check(ctx: click.Context, site: Path, as_json: bool) -> None:
     ctx.exit(0 if result.ok else 1)
 
 
-@click.command()
+@click.command(cls=CommandWithStatuses)
 @click.argument("site", type=FILE, required=False)
 @click.option(
     "--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges, such as marathon or 0,2-4."
@@ -96,7 +97,7 @@ def _in_mode(mode: str, without: Collection[str], help: str) -> click.Command:
         ctx.exit(Invocation.of(ctx, options, mode).run(site))
 
     parameters = [parameter for parameter in rollout.params if parameter.name not in {"mode", *without}]
-    return click.Command(mode, callback=run, params=parameters, help=f"{help}\n\nThe same as `rollout --mode {mode}`.")
+    return CommandWithStatuses(mode, callback=run, params=parameters, help=help)
 
 
 # A resumed rollout has the mode of its record, so a command that promises to change nothing resumes none.

@@ -12,6 +12,7 @@ import click
 import pytest
 
 from runbook.cli import EXIT_STATUSES, main
+from runbook.cli.rollout import rollout
 
 pytestmark = pytest.mark.slow
 
@@ -138,6 +139,6 @@ print(6)
 
 def test_help_explains_the_exit_statuses() -> None:
     explained = " ".join(
-        main.get_help(click.Context(main, **main.context_settings)).partition("Exit status:")[2].split()
+        rollout.get_help(click.Context(rollout, **main.context_settings)).partition("Exit status:")[2].split()
     )
     assert [status for status, meaning in EXIT_STATUSES.items() if f"{status} {meaning}" not in explained] == []
