@@ -6,14 +6,19 @@ import os
 import shlex
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
-from runbook.cli.common import FILE, json_option, print_json, print_table, ssh_config_option
+from runbook.cli.common import FILE, json_option, print_json, print_lines, ssh_config_option
 from runbook.cli.path_types import STORE
 from runbook.errors import RunbookError
+from runbook.views.lines import Line, paragraphs
 from runbook.wording import first
+
+if TYPE_CHECKING:
+    from runbook.operations.adopt.adoption import Adoption
 
 
 @click.command()
@@ -45,6 +50,7 @@ from runbook.wording import first
     "--backups", type=STORE, help="Set up encrypted backups to this directory, with a new key in NAME.secrets."
 )
 @click.option("--notify", metavar="COMMAND", help="The notification of the cluster: mailto:ADDRESS, or a command.")
+@click.option("-v", "--verbose", is_flag=True, help="Print every service and finding in full.")
 @json_option
 @click.pass_context
 def adopt(
@@ -62,19 +68,21 @@ def adopt(
     copy_secrets: bool = False,
     backups: Path | None = None,
     notify: str | None = None,
+    verbose: bool = False,
 ) -> None:
     """Write the parameter file of an existing cluster.
 
     HOST is the address or alias of any host; the others are found through ZooKeeper, Mesos and Marathon. They are
-    read over SSH, and nothing on them is changed. The first table, which also heads the file, shows each service, what
-    could not be asked, and what the runbook can do for it. The second lists what the parameters cannot express,
-    mistakes of the source document in the cluster, and the secrets and files that a rollout needs. Exit status 3
-    means that `verify` will find differences or cannot compare a service, 1 that a host did not answer.
+    read over SSH, and nothing on them is changed. It prints a summary. The file begins with each service, what could
+    not be asked, and what the runbook can do for it. It ends with what needs attention: what the parameters cannot
+    express, known mistakes, and the secrets and files that a rollout needs. Exit status 3 means that `verify` will find
+    differences or cannot compare a service, 1 that a host did not answer.
     """
     from runbook.operations.adopt import Access
     from runbook.operations.adopt import adopt as read
     from runbook.operations.adopt.nightly import NightlyOptions
-    from runbook.secrets import redact_data
+    from runbook.operations.adopt.summary import details, summary
+    from runbook.secrets import redact, redact_data
     from runbook.workspace import private
 
     if os.path.lexists(output):
@@ -88,22 +96,32 @@ def adopt(
         access, addresses = access.configured(ssh_config, hosts, left_out)
     adoption = read(addresses, access, output, NightlyOptions(backups, notify, copy_secrets, _ask_secret))
     private.create_files(adoption.files, adoption.private_files)
-    command = f"runbook verify {output}" if adoption.services.can_verify else f"runbook status {output}"
+    command = shlex.join(["runbook", "verify" if adoption.services.can_verify else "status", str(output)])
     if backups and adoption.complete:
         command = f"runbook init . --timers {shlex.quote(str(output))} --install"
         if notify:
             command += " --test-alarm"
     if as_json:
         print_json(redact_data({**adoption.as_data(), "next": command}))
+    elif verbose:
+        services = [Line(redact(row)) for row in adoption.services.text.splitlines()]
+        print_lines(paragraphs(services, details(adoption.findings), _ending(adoption, output, command)))
     else:
-        print_table(adoption.services.table)
-        print_table(adoption.findings)
-        if names := [path.name for path in adoption.private_files]:
-            click.echo(f"{private.directory_of(output)}: only you can read, and git ignores: {first(names, 5)}")
-        if key_file := adoption.site.backups.identity:
-            click.echo(f"keep a copy of {key_file} away from this machine: no backup can be read without it")
-        click.echo(f"{output}: {len(adoption.site.hosts)} hosts; next: {command}")
+        print_lines(summary(adoption.services, adoption.findings, _ending(adoption, output, command)))
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)
+
+
+def _ending(adoption: Adoption, output: Path, command: str) -> list[Line]:
+    """Return what was written, and the next command."""
+    from runbook.workspace import private
+
+    lines = [Line(f"The comments in {output} have every service and finding in full.")]
+    if names := [path.name for path in adoption.private_files]:
+        lines.append(Line(f"{private.directory_of(output)}: only you can read, and git ignores: {first(names, 5)}"))
+    if key_file := adoption.site.backups.identity:
+        warning = f"keep a copy of {key_file} away from this machine: no backup can be read without it"
+        lines.append(Line(warning, style="yellow"))
+    return [*lines, Line(f"{output}: {len(adoption.site.hosts)} hosts; next: {command}", literal=True)]
 
 
 def _ask_secret(parameter: str) -> str:

@@ -12,7 +12,7 @@ from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookErro
 from runbook.facts.as_found import AsFound
 from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Findings, Severity
-from runbook.operations.adopt import as_found, writing
+from runbook.operations.adopt import as_found, summary, writing
 from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.adopt.differences import differences
 from runbook.operations.adopt.discovery import Access, Discovery, discover, unique_names
@@ -59,7 +59,7 @@ class Adoption:
         )
 
     def as_data(self) -> dict[str, Any]:
-        """Return the same as the command's tables, for JSON."""
+        """Return the services and the findings, for JSON."""
         return {
             "site": self.site.name,
             "files": [str(path) for path in self.files],
@@ -111,7 +111,9 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
     findings += [*private.findings, *_missing(site, [*secrets, *private.fields])]
     table = Findings(f"{site.name}: differences and mistakes", tuple(findings))
     files = writing.files(draft.data, draft.notes, path)
-    return Adoption(text, site, table, not discovery.unreachable, files, services, private.contents)
+    remarks = summary.comment(findings, writing.WIDTH)
+    files[path] += remarks
+    return Adoption(text + remarks, site, table, not discovery.unreachable, files, services, private.contents)
 
 
 def describe_hosts(draft: Draft, site: Site, path: Path) -> list[Finding]:
@@ -138,7 +140,7 @@ def _compared(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iter
     for role in filter(skipped.get, ROLES):
         titles.setdefault(", ".join(skipped[role]), []).append(ROLES[role].title)
     for names, services in titles.items():
-        hint = "`verify` cannot compare them there; the table of services has the cause"
+        hint = "`verify` cannot compare them there; the head of the parameter file has the cause"
         yield Finding(names, NOT_COMPARED, ", ".join(services), hint, Severity.UNKNOWN)
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = replace(hosts, as_found=readings).only(*draft.having())
