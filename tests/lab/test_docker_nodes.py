@@ -77,7 +77,7 @@ def test_a_rerun_restarts_no_further_docker_while_a_container_is_not_back(
             steps.apply_with_restarts(hosts, [steps.service(site)])
 
     try:
-        with pytest.raises(GateRefused, match=rf"(?s)bystander.*keeps.*{DATA}"):
+        with pytest.raises(GateRefused, match=rf"(?s)bystander.*data in .*{DATA}"):
             restart(yes=False)
         with monkeypatch.context() as impatient:
             impatient.setattr(steps, "PATIENCE", 15.0)

@@ -32,7 +32,7 @@ def test_a_gate_is_passed_by_the_plan_that_showed_it(
         refused, _ = rollout(tmp_path, site_file, "--mode", "apply", *sections)
         assert (refused.exit_code, ask(node, PID)) == (1, before)
         planned, plan = rollout(tmp_path, site_file, "--mode", "plan", *sections)
-        assert "restart-docker in 5.2, OUTAGE" in planned.stdout
+        assert "Outage in 5.2, needs approval (restart-docker)" in planned.stdout
         applied, directory = rollout(tmp_path, "--mode", "apply", "--plan", plan)
         assert applied.exit_code == 0, applied.output
         assert ask(node, PID) != before

@@ -104,12 +104,12 @@ def _attention(findings: Iterable[Finding], room: int) -> list[Line]:
 
 
 def _entry(group: Sequence[Finding]) -> list[Line]:
-    """Return the cause with its hosts, and the evidence and the hint of its first finding."""
+    """Return the cause with its hosts, the beginning of its evidence, and the hint of its first finding."""
     hosts = _hosts(name for finding in group for name in finding.subject.split(", "))
-    evidence, *others = dict.fromkeys(redact(finding.evidence).partition("\n")[0] for finding in group)
-    if others:
-        evidence += f" (and {len(others):,} more)"
-    lines = [_title(replace(group[0], subject=hosts)), Line(evidence, 2), *_hint(group[0])]
+    evidence = list(dict.fromkeys(redact(finding.evidence).partition("\n")[0] for finding in group))
+    if len(evidence) > 3:
+        evidence[2:] = [f"and {len(evidence) - 2:,} more"]
+    lines = [_title(replace(group[0], subject=hosts)), *(Line(text, 2) for text in evidence), *_hint(group[0])]
     return [line for line in lines if line.text]
 
 

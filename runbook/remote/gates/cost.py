@@ -18,7 +18,7 @@ Row = Mapping[str, str]
 
 STEP_COLUMNS = ("host", "step", "consequence")
 """The columns of the table for steps on hosts, in which each row is a consequence of its own."""
-_SELF_EVIDENT = frozenset({"consequence", "subject", "effect", "change", "reason", "item", "path"})
+_SELF_EVIDENT = frozenset({"consequence", "subject", "effect", "change", "reason", "item", "name", "path"})
 """The columns whose cells are clear without their heading."""
 
 

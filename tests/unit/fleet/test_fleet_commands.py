@@ -73,7 +73,7 @@ def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
     order(home, "c", "differ")
     plan = invoke(home, "plan", "sites")
     assert "2 sites: 0.2 Obey: /etc/conf (b, c)" in plan.stdout
-    assert "  a: kill-task in 0.3, OUTAGE: end a.task*" in plan.stdout
+    assert "  a: Outage in 0.3, needs approval (kill-task)\n    end a.task*" in plan.stdout
     assert applied(home.directory) == {}
 
     order(home, "b", "fail")

@@ -115,13 +115,12 @@ def test_a_long_table_is_recorded_in_part(emitted: list[events.Event]) -> None:
     assert emitted[0]["plan"] != GateRequest("collect-garbage", "remove blobs", blobs[:-1]).plan
 
 
-def test_wide_evidence_is_folded_without_loss() -> None:
+def test_wide_evidence_is_shown_without_loss() -> None:
     words = [f"container{number}" for number in range(60)]
     wide = pd.DataFrame({"host": ["node1"], "what ends": [" ".join(words)], "image": ["x" * 200]})
     with pytest.raises(GateRefused) as refused:
         Approval().ask(NAME, QUESTION, wide)
     lines = refused.value.message.splitlines()[1:-1]
-    assert max(map(len, lines)) <= 100
     assert set(words) <= set("".join(f"{line} " for line in lines).split())
     assert "".join(lines).count("x") == 200
 

@@ -105,14 +105,10 @@ def test_a_failed_plan_offers_no_apply(cluster: Cluster) -> None:
 
 def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> None:
     plan = cluster.run("--mode", "plan")
-    assert plan.result.stdout.splitlines()[-8:-2] == [
-        f"gates that the apply will meet (--mode apply --plan {plan.directory} approves exactly these):",
-        "  kill-task in 0.1, OUTAGE: end task-*",
-        "    task-1",
-        "  delete-tag in 0.1: end tag-*",
-        "    tag-1",
-        "the apply's own changes can lead to further gates, which need their own approval",
-    ]
+    assert (
+        "Outage in 0.1, needs approval (kill-task)\n  end task-*\n    task-1\n"
+        "Change in 0.1, needs approval (delete-tag)\n  end tag-*\n    tag-1\n"
+    ) in plan.result.stdout
     cluster.add("task-2")
     refused = cluster.run("--mode", "apply", "--plan", plan.directory)
     assert (refused.result.exit_code, cluster.things) == (1, ["task-1", "task-2"])

@@ -160,7 +160,7 @@ def test_move_to_other_data_needs_a_gate_that_shows_both_places(cluster: Cluster
     cluster.initialise("node2")
     if deleted:
         cluster.marathon.apps.clear()
-    with pytest.raises(GateRefused, match=r"(?s)move-app-data.*node1 +/opt/mysql +/opt/mysql on node2"):
+    with pytest.raises(GateRefused, match=r"(?s)move-app-data.*node1.*/opt/mysql; afterwards /opt/mysql on node2"):
         cluster.deploy("host: node2", yes=False)
     assert cluster.changes == []
     assert cluster.deploy("host: node2") is Status.CHANGED
@@ -195,7 +195,7 @@ def test_durability_test_kills_no_server_that_may_lose_its_data(cluster: Cluster
 
 
 def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) -> None:
-    with Hosts.of(cluster.site()) as hosts, pytest.raises(GateRefused, match=r"node1 +mysql\.0 +/opt/mysql"):
+    with Hosts.of(cluster.site()) as hosts, pytest.raises(GateRefused, match=r"mysql\.0\) on node1; data in /opt/mysql"):
         DurabilityTest(hosts).approved_place()
 
 
