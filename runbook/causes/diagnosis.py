@@ -215,7 +215,7 @@ def for_site(finding: Finding, site: Site) -> Finding:
 
     A rollout that names a read-only host would be refused, so it is not offered.
     """
-    named = re.fullmatch(r"runbook rollout .* --hosts (\S+)", finding.command)
+    named = re.fullmatch(r"runbook (?:plan|apply|verify|rollout) .* --hosts (\S+)", finding.command)
     if named and any(host.read_only and host.name == named[1] for host in site.hosts):
         finding = replace(finding, hint=f"{finding.hint}. {named[1]} is read-only: do that by hand", command="")
 

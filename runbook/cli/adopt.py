@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from runbook.cli.common import FILE, json_option, print_json, print_lines, ssh_config_option
+from runbook.cli.common import FILE, json_option, print_json, print_lines, print_table, ssh_config_option
 from runbook.cli.path_types import STORE
 from runbook.errors import RunbookError
 from runbook.views.lines import Line, paragraphs
@@ -82,7 +82,7 @@ def adopt(
     from runbook.operations.adopt import adopt as read
     from runbook.operations.adopt.nightly import NightlyOptions
     from runbook.operations.adopt.summary import details, summary
-    from runbook.secrets import redact, redact_data
+    from runbook.secrets import redact_data
     from runbook.workspace import private
 
     if os.path.lexists(output):
@@ -104,8 +104,8 @@ def adopt(
     if as_json:
         print_json(redact_data({**adoption.as_data(), "next": command}))
     elif verbose:
-        services = [Line(redact(row)) for row in adoption.services.text.splitlines()]
-        print_lines(paragraphs(services, details(adoption.findings), _ending(adoption, output, command)))
+        print_table(adoption.services.table)
+        print_lines(paragraphs(details(adoption.findings), _ending(adoption, output, command)))
     else:
         print_lines(summary(adoption.services, adoption.findings, _ending(adoption, output, command)))
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)

@@ -22,7 +22,7 @@ _OPTIONS = (
         "--plan",
         metavar="RECORD",
         shell_complete=completion.records,
-        help="With --mode apply: run what the plan in RECORD showed, and approve exactly its gates and consequences. "
+        help="Apply what the plan in RECORD showed, and approve exactly its gates and consequences. "
         "Any other change asks at the gate unplanned-change. Refused if a file that the plan loaded has changed since.",
     ),
     click.option("--yes", is_flag=True, help="Approve all gates."),

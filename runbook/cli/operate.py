@@ -144,7 +144,7 @@ def operate(
     """Run the operation NAME on SITE, print its result, and write a record.
 
     Without NAME, list the operations: the notebooks in notebooks/operations/. `runbook operate NAME --help` shows the
-    parameters of one. Exit statuses and the last two lines are those of `runbook rollout`.
+    parameters of one. Exit statuses and the last two lines are those of `runbook apply`.
 
     With --plan and --resume, the parameters are those of that record, and so is SITE unless another one is given.
     """

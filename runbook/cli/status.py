@@ -29,11 +29,11 @@ SHOWN = 3
 def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     """Show the state of SITE, and the cause of any trouble.
 
-    Asks each service once, changes nothing, and leaves no record. If a part is not well, it also examines the hosts
+    Asks each service once, changes nothing, and leaves no record. If a part is unhealthy, it also examines the hosts
     over SSH, and prints the cause, its evidence and the next command.
 
-    Exit status 0 means that all is well, 3 that the cluster works with less than it should have, and 1 that a part does
-    not work or its state is unknown.
+    Exit status 0 means that the cluster is healthy, 3 that it works with less than it should have, and 1 that a part
+    does not work or its state is unknown.
     """
     from runbook.secrets import redact, redact_data
     from runbook.services.overview.status import ClusterStatus

@@ -104,7 +104,7 @@ def _run(command: Sequence[str]) -> tuple[int, str]:
     status = process.returncode
     if status == 0 or (printed and _is_closed_record(printed[-1])):
         return status, ""
-    ending = f"ended with status {status}"
+    ending = f"exited with status {status}"
     if status < 0:
         ending = f"was killed by signal {-status}"
         status = 128 - status

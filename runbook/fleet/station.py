@@ -100,7 +100,7 @@ class Station:
                 with self._lock:
                     del self._running[process]
         if not answer:
-            raise RunbookError(f"the process of the site ended with status {status}, without an answer")
+            raise RunbookError(f"the process of the site exited with status {status}, without an answer")
         return answer
 
     def _fork(self, job: SiteJob, stdout: int, stderr: int) -> Kernel:

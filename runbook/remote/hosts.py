@@ -436,7 +436,7 @@ class Hosts:
             conditions = []
             if earlier := [other for other in hosts[:position] if other.name in watched]:
                 probe = partial(turns.are_well, earlier)
-                conditions.append(Precondition(f"the hosts before {host.name} are well", probe, patience))
+                conditions.append(Precondition(f"the hosts before {host.name} are healthy", probe, patience))
             if turns.before is not None:
                 conditions.append(
                     Precondition(f"the cluster can do without {host.name}", partial(turns.before, host), patience)

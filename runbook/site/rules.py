@@ -496,7 +496,7 @@ def mysql_instances_do_not_collide(site: OverridableSite, file: ParameterFile) -
 def mysql_starts(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     if site.mysql.mem <= MYSQL_DOES_NOT_START:
         message = f"MySQL does not start with {MYSQL_DOES_NOT_START} MB (section 6.3)"
-        yield "mysql.mem", message, "set 1024, as in the document"
+        yield "mysql.mem", message, "set 1024, the default"
     if site.mysql.user == "root":
         yield "mysql.user", "root always exists, with root_password", "choose another name"
     if str(site.mysql.database).lower() in MYSQL_SYSTEM_DATABASES:

@@ -189,7 +189,7 @@ class SshParameters(Parameters):
     # OpenSSH's configuration, usually ~/.ssh/config, which supplies the fields that are not set here; null: none
     config: LocalPath | None = None
     alias: Alias | None = None  # only for one host: its name in `config`; null: its address
-    user: LoginUser = "root"  # login name; the document works as root throughout
+    user: LoginUser = "root"  # login name
     port: Port = 22  # of the SSH server
     key: LocalPath | None = None  # private key; null: the keys of the SSH agent and ~/.ssh
     passphrase: SecretReference | None = None  # opens key files; null: they have none, or the SSH agent holds them
@@ -332,14 +332,14 @@ def _containerizers(text: str) -> str:
 class MesosSlaveParameters(DaemonParameters):
     """mesos-slave (3)."""
 
-    port: Port = 5051  # the default of Mesos, as in the document; the master's web UI reads sandboxes from it
+    port: Port = 5051  # the default of Mesos; the master's web UI reads sandboxes from it
     # sandboxes and state; not /tmp/mesos, the default of 0.28.0, from which files are removed while tasks run
     work_dir: LastingPath = "/var/lib/mesos"
     # how tasks run; the default of Mesos is `mesos` alone, with which chapters 5 and 6 do not work
     containerizers: Annotated[str, AfterValidator(_containerizers)] = "docker,mesos"
     # time to start a task; the default of Mesos is one minute, too short for loading an image
     executor_registration_timeout: Duration = "5mins"
-    # the ports for tasks (3.3). [8400-9100] of the document includes the ports of the registry and its web UI.
+    # the ports for tasks (3.3). [8400-9100] would include the ports of the registry and its web UI.
     ports: PortRanges = PortRanges.parse("[8401-8599,8601-9100]")
     cpus: Cpus | None = None  # CPUs for tasks; null: all, although masters and ZooKeeper on the same host need some
     mem: Megabytes | None = None  # MB for tasks; null: all memory less 1 GB
@@ -427,7 +427,7 @@ class DockerParameters(Parameters):
     """Docker (5.1)."""
 
     package: Package = "docker-engine"  # the name of the package
-    version: Version | None = None  # version-release; null: the newest in the yum repository, as in the document
+    version: Version | None = None  # version-release; null: the newest in the yum repository
     settings: DeclaredJson = {}  # keys of daemon.json, such as {log-level: warn}; null removes one
     # file names of drop-ins that administrators maintain, for instance for a proxy: not reported as drift
     allowed_drop_ins: tuple[DropIn, ...] = ()
@@ -450,12 +450,12 @@ class MySqlParameters(Parameters):
     # 0: Mesos assigns a port from `mesos.slave.ports`, as 6.3 recommends
     host_port: Annotated[int, Field(strict=True, ge=0, le=65535)] = 0
     user: Identifier | None = "test"  # the user of the database
-    # the password of `user`; the document writes both passwords into the app definition
+    # the password of `user`; both passwords are part of the app definition
     password: SecretReference | None = SecretReference("env:RUNBOOK_MYSQL_PASSWORD")
     root_password: SecretReference | None = SecretReference("env:RUNBOOK_MYSQL_ROOT_PASSWORD")  # the password of root
-    # the value of MYSQL_DATABASE. The document sets MYSQL_DB, which the image ignores: no database is created.
+    # the value of MYSQL_DATABASE. The image ignores MYSQL_DB.
     database: Identifier | None = "BucketList"
-    # the data directory on the host. The document has none and loses the data with the container.
+    # the data directory on the host. Without one, the data is lost with the container.
     volume: LastingPath | None = "/opt/mysql"
     # the slave that stores the data and therefore runs the task; null: the first slave of the file
     host: Slug | None = None
@@ -486,7 +486,7 @@ class RegistryParameters(Parameters):
     container_port: Port = 5000  # in the container
     data_dir: LastingPath = "/opt/registry"  # a directory on the host, so that images outlive the container (7.3)
     delete_enabled: Switch = True  # whether tags can be deleted: REGISTRY_STORAGE_DELETE_ENABLED (7.5.2)
-    # insecure: plain HTTP, which every Docker host is configured to accept (7.2) | tls: HTTPS, not in the document
+    # insecure: plain HTTP, which every Docker host is configured to accept (7.2) | tls: HTTPS
     security: Literal["insecure", "tls"] = "insecure"
     tls: RegistryTlsParameters | None = None  # required with `security: tls`, otherwise ignored
     # the user that the registry requires with `security: tls` (htpasswd); null: no authentication

@@ -74,4 +74,4 @@ def _run_as_root(command: list[str], show: Callable[[str], None]) -> None:
     except OSError as error:
         raise RunbookError(f"{command[0]} could not be started: {error.strerror}", hint) from error
     if status:
-        raise RunbookError(f"{shlex.join(command)} ended with status {status}", hint)
+        raise RunbookError(f"{shlex.join(command)} exited with status {status}", hint)

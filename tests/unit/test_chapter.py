@@ -458,9 +458,10 @@ def test_summary_names_what_was_left_out_and_the_gates_of_the_apply() -> None:
     remarks = [
         "skipped: section 1.1: content",
         "partial: section 1.2: content",
-        "apply will ask at the gate kill-task (outage): kill it",
+        "Outage in 1.2, needs approval (kill-task)",
+        "  kill it",
     ]
-    assert repr(summary).splitlines()[-3:] == remarks
+    assert repr(summary).splitlines()[-4:] == remarks
     assert all(remark in summary._repr_html_() for remark in remarks)
 
 

@@ -38,7 +38,7 @@ def find(outputs: Path) -> Path:
                 message = f"the last plan, {directory.name}, was already applied by {applied.name}"
                 raise ParameterError.of(COMMAND_LINE, "--plan", message, "make a new plan")
         return directory  # also one that cannot be read: it may be the one that is meant
-    raise ParameterError.of(COMMAND_LINE, "--plan", f"{outputs} has no plan", "make one with --mode plan")
+    raise ParameterError.of(COMMAND_LINE, "--plan", f"{outputs} has no plan", "make one with `runbook plan`")
 
 
 def applies_of(plan: str, outputs: Path) -> list[Path]:

@@ -42,7 +42,7 @@ class ReviewedPlan:
             raise _refusal(f"{directory}: {verified.verdict}", f"run: runbook record verify {directory}")
         history = record.history_of(directory)
         if history.mode is not Mode.PLAN or not history.options:
-            message = f"{directory} is not the record of a command with --mode plan"
+            message = f"{directory} is not the record of a plan"
             raise _refusal(message, "find the plan with: runbook record list")
         if history.outcome.is_failure:
             message = f"{directory}: the plan {history.outcome}, so it does not show all changes"
@@ -91,8 +91,8 @@ class ReviewedPlan:
         planned = self.history.options
         operation = self.history.operation
         if given.get("operation") != operation:
-            command = f"operate {operation}" if operation else "rollout"
-            raise _refusal(f"{self.name} is a plan of `runbook {command}`", "apply it with that command")
+            command = f"operate {operation}" if operation else "apply"
+            raise _refusal(f"{self.name} is a plan for `runbook {command}`", "apply it with that command")
         for name in FIXED:
             if given.get(name) != planned.get(name) and (resumed or given.get(name) not in (None, {})):
                 option = "-p" if name == "parameters" else f"--{name}"

@@ -121,7 +121,7 @@ class DockerRestart:
         if daemons := list(running_daemons(self.host)):
             raise StepFailed(
                 f"Docker is neither restarted nor stopped: {'; '.join(map(str, daemons))}",
-                "do it by hand on one host at a time, each only while `runbook status` shows all daemons well",
+                "do it by hand on one host at a time, each only while `runbook status` shows all daemons healthy",
             )
 
     def obstacles(self, given_up: Callable[[str], bool] = lambda entry: False) -> list[str]:

@@ -81,7 +81,7 @@ class ChapterWithApps(Chapter):
         return [key for key, chapter in own_apps(self.site).items() if chapter == self.number]
 
     def _skip_own_apps(self) -> None:
-        reason = "no cell rolls it out: add one that calls own_apps(), or use `runbook rollout`"
+        reason = "no cell rolls it out: add one that calls own_apps(), or use `runbook apply`"
         with self.section(self.OWN_APPS, TITLE):
             for key in self._own_keys:
                 StepResult(DeployedApp.service, f"app {app_id(key)}", Status.SKIPPED, reason).record()

@@ -307,7 +307,7 @@ class MarathonChapter(ChapterWithApps):
         if self._is_temporary(name):
             return self._prove(f"Marathon scales an app to {instances}", lambda: self._stand_in.start(instances))
         if self.mode is Mode.APPLY and isinstance(name, _Demonstration) and self._has_own_hello():
-            reason = "Marathon's app with this id is not the document's: pass its name to scale it"
+            reason = "Marathon's app with this id is not the runbook's example: pass its name to scale it"
             return skipped(self.mode, ScaledApp.service, f"instances of {app_id(name)}", reason)
         return self._run(ScaledApp(self.site, name, instances, gated=True))
 

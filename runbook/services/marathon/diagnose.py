@@ -34,7 +34,7 @@ def _of_tasks(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.E
 
 UNHEALTHY = _of_tasks(
     "unhealthy",
-    "a task is not healthy",
+    "a task is unhealthy",
     "compare the health check of {app} with the task's output; if it starts slowly, raise gracePeriodSeconds",
     "nicgrayson/terraform-provider-marathon#34",
 )
@@ -73,7 +73,7 @@ OUTDATED = _of_tasks(
 )
 STUCK = KnownCause(
     "app.deployment-lost-count",
-    "a deployment does not end, although all tasks are new and well",
+    "a deployment does not end, although all tasks are new and healthy",
     hint="if this lasts, end it without a rollback",
     command="curl -X DELETE {url}",
     source="recorded from Marathon 1.1.1",

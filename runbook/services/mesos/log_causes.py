@@ -15,7 +15,7 @@ STATUS = "runbook status SITE"
 
 def apply(chapters: int | str) -> str:
     """Return the command that applies chapters to the host of a finding."""
-    return f"runbook rollout SITE --mode apply --chapters {chapters} --hosts {{host}}"
+    return f"runbook apply SITE --chapters {chapters} --hosts {{host}}"
 
 
 LOOPBACK = KnownCause(

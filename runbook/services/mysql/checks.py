@@ -243,7 +243,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
             False,
             f"{database} is not visible to {', '.join(missing)}",
             table,
-            "the image creates it only in an empty data directory, from MYSQL_DATABASE (the document's MYSQL_DB has no "
+            "the image creates it only in an empty data directory, from MYSQL_DATABASE (MYSQL_DB has no "
             f"effect): run CREATE DATABASE {database} as root, and GRANT ALL on it",
             final=True,
         )

@@ -174,7 +174,7 @@ class SqlConsole:
                     re.sub(rb"[^ -\[\]-~]", lambda match: b"\\0%03o" % match[0][0], b"".join(request)) + b"\n"
                 )
             else:
-                all(map(dialogue.send, request))  # if the client has ended, the answer has its error
+                all(map(dialogue.send, request))  # if the client has exited, the answer has its error
             yield from self._answer(dialogue)
         except BaseException:
             self.close()
@@ -198,7 +198,7 @@ class SqlConsole:
     def _failure(self, text: str) -> SqlFailed:
         match = _ERROR.match(text)
         # A server that crashes ends its container, and so the client, which may print nothing.
-        number, message = (int(match[1]), match[2]) if match else (LOST[-1], text or "the client has ended")
+        number, message = (int(match[1]), match[2]) if match else (LOST[-1], text or "the client has exited")
         self._is_lost |= number in LOST
         return SqlFailed(f"{self.server.session.name}: {self._label}", number, message)
 

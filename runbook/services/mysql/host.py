@@ -85,7 +85,7 @@ class MySqlContainer:
         if self.running:
             return f"running since {_seconds(self.started)}"
         reason = ", out of memory" if self.out_of_memory else ""
-        return f"ended with {self.exit_code}{reason} at {_seconds(self.finished)}"
+        return f"exited with {self.exit_code}{reason} at {_seconds(self.finished)}"
 
 
 @dataclass(frozen=True)

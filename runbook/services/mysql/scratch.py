@@ -83,6 +83,6 @@ def _problem(server: ContainedServer, hosts: Hosts, name: str) -> str:
         if container is None or not container.is_running:
             last = host[ContainerLog(NAME, 5)]
             log = "\n".join(last.value.lines) if isinstance(last, Found) else ""
-            raise NotReady(f"{NAME} has ended:\n{mask(log)}", "check the memory and the disk of the host") from error
+            raise NotReady(f"{NAME} has exited:\n{mask(log)}", "check the memory and the disk of the host") from error
         return error.message
     return ""

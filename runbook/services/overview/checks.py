@@ -199,7 +199,7 @@ def _system(site: Site, report: HostReport) -> Finding:
         return report.ok(system)
     if package_manager(report.facts) != "rpm":  # the check of the versions refuses an installation
         return report.ok(f"{system}, no installations")
-    evidence = f"{system} is not CentOS 7, for which the packages of the document are built (section 0.3)"
+    evidence = f"{system} is not CentOS 7, for which the default packages are built (section 0.3)"
     return report.warning(system, evidence, "use yum repositories and RPM files that are built for this system")
 
 

@@ -10,7 +10,7 @@ from runbook.services.registry import proxy
 
 SOURCE = (
     "Docker 1.11 to 20.10 (registry/, distribution/); Go, crypto/tls and crypto/x509; distribution, "
-    "registry/api/errcode; document 7.5.1"
+    "registry/api/errcode; original manual, 7.5.1"
 )
 _TRUST = "run section 7.2: it makes Docker on this host trust the registry"
 

@@ -31,7 +31,7 @@ from runbook.remote.presence import cause_of
 from runbook.services.common.http.client import Answer
 
 MAKE_WRITABLE = (
-    "unless a garbage collection is running, run `runbook rollout SITE --mode apply --chapters 7`, which recreates the "
+    "unless a garbage collection is running, run `runbook apply SITE --chapters 7`, which recreates the "
     "container with write access; if it finds no difference, see storage.maintenance.readonly in its configuration"
 )
 """The hint for a registry that was left read-only."""

@@ -71,7 +71,7 @@ class Support:
     basis: str
 
 
-_TOGETHER = "in the document's stack"
+_TOGETHER = "in the original stack"
 _LATER = "in [a later stack](tested.md#a-later-stack)"
 
 SUPPORTED = (

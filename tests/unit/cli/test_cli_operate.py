@@ -264,18 +264,16 @@ def test_findings_share_their_hint_which_stays_readable() -> None:
 
 
 @pytest.mark.usefixtures("survey")
-def test_plan_repeats_only_the_tables_of_gates_that_have_further_rows() -> None:
+def test_plan_shows_the_rows_of_each_gate() -> None:
     gates = """
         self.ask("same", "empty one shelf", pd.DataFrame({"shelf": ["top"], "books": [12]}))
         self.ask("more", "empty two shelves", pd.DataFrame({"shelf": ["top", "low"], "books": [12, 3]}))
 """
     Path("own/survey.py").write_text(SURVEY.replace("def dust(self):\n", f"def dust(self):{gates}"))
-    assert run(f"operate survey {SITE}", 3).stdout.splitlines()[-7:-3] == [
-        "  same in 2, OUTAGE: empty one shelf",
-        "  more in 2, OUTAGE: empty two shelves",
-        "    top | 12",
-        "    low | 3",
-    ]
+    assert (
+        "Outage in 2, needs approval (same)\n  empty one shelf\n    shelf top; books 12\n"
+        "Outage in 2, needs approval (more)\n  empty two shelves\n    shelf top; books 12\n    shelf low; books 3\n"
+    ) in run(f"operate survey {SITE}", 3).stdout
 
 
 def test_table_of_steps_is_no_result() -> None:

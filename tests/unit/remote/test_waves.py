@@ -331,7 +331,7 @@ def test_a_host_that_fails_after_its_turn_ends_a_rolling_change(fleet: Fleet) ->
     def all_well(earlier) -> CheckOutcome:
         return CheckOutcome(len(earlier) < 2, "node1 crashed")
 
-    with fleet.hosts() as hosts, pytest.raises(CheckFailed, match="the hosts before node3 are well"):
+    with fleet.hosts() as hosts, pytest.raises(CheckFailed, match="the hosts before node3 are healthy"):
         hosts.rolling([Restart()], until=lambda host: WELL, all_well=all_well, patience=0.0)
     assert restarted(fleet) == ["node1", "node2"]
 

@@ -227,7 +227,7 @@ def test_a_protected_marathon_starts_only_where_it_asks_for_credentials(model: M
     ours = site(marathon={"credentials": LOGIN})
     step = marathon_steps.drift(ours, new(ours, "marathon"))[0]
     assert model.plan(step) is None
-    with pytest.raises(StepFailed, match="would let anyone in"):
+    with pytest.raises(StepFailed, match="would have no authentication"):
         install_marathon(ModelHost(), {"hostname": "node1"}).plan(step)
     assert not any(
         isinstance(step, AsksForCredentials) for step in marathon_steps.drift(site(), new(site(), "marathon"))
@@ -256,7 +256,7 @@ def master(flags: dict[str, str], *unit: str, **variables: str) -> ModelHost:
 def test_a_master_must_be_protected_after_its_next_start(model: ModelHost, protected: bool) -> None:
     ours = site(mesos={"credentials": LOGIN})
     step = mesos_steps.drift(ours, new(ours, "mesos-master"))[0]
-    with nullcontext() if protected else pytest.raises(StepFailed, match="would let anyone in"):
+    with nullcontext() if protected else pytest.raises(StepFailed, match="would have no authentication"):
         assert model.plan(step) is None
 
 

@@ -321,7 +321,7 @@ def test_a_web_ui_that_lists_the_registry_has_no_fault() -> None:
     ("container", "changes", "cause"),
     [
         (MISSING, {"listing": UNREACHABLE}, "container missing"),
-        (web_container(Restarting=True), {"listing": UNREACHABLE}, "container ends by itself"),
+        (web_container(Restarting=True), {"listing": UNREACHABLE}, "container exits by itself"),
         (web_container(), {"listing": UNREACHABLE, "own": REFUSED}, "container running but not answering"),
         (web_container(), {"listing": UNREACHABLE}, "unreachable from this machine"),
         (web_container(), {"registry": Reply(error="No route to host")}, "it cannot reach the registry"),

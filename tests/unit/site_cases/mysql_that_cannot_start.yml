@@ -11,7 +11,7 @@ mysql:
   database: MySQL
 
 #| mysql_that_cannot_start.yml:7: mysql.mem: MySQL does not start with 128 MB (section 6.3)
-#|   hint: set 1024, as in the document
+#|   hint: set 1024, the default
 #| mysql_that_cannot_start.yml:8: mysql.instances: 2 servers would share the data directory /opt/mysql and corrupt it
 #|   hint: keep 1; define another server as an app with a directory of its own
 #| mysql_that_cannot_start.yml:9: mysql.host_port: 2 instances cannot share the port 3306 of one host (section 6.3)

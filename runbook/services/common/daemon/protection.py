@@ -120,7 +120,7 @@ class AsksForCredentials(ReportOnlyStep):
         given = {name for name, setting in upcoming.items() if setting and setting.value not in _OFF}
         if given.isdisjoint(self.names):
             raise StepFailed(
-                f"{self.parameter} is set, but {self.flags.unit} on this host would let anyone in",
+                f"{self.parameter} is set, but {self.flags.unit} on this host would have no authentication",
                 f"set {self.names[0]} as on the other hosts, and add it to allowed_flags; or remove {self.parameter}",
             )
         return None

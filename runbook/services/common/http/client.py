@@ -416,7 +416,7 @@ def join_failures(messages: Sequence[str]) -> str:
 _CUT = (
     ConnectionCut,
     ": the connection ended during the exchange: {reason}",
-    "the process ended or restarted while it answered: check its log, then try again",
+    "the process exited or restarted while it answered: check its log, then try again",
 )
 _ERRORS: tuple[tuple[tuple[type[BaseException], ...], type[ServiceError], str, str], ...] = (
     (

@@ -26,7 +26,7 @@ from runbook.findings import Finding
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.site import Role, Site
 
-ROLLOUT = "runbook rollout SITE --mode apply --chapters {chapter} --hosts {host}"
+ROLLOUT = "runbook apply SITE --chapters {chapter} --hosts {host}"
 
 _BY_SIGNAL = ("2", "3")
 """ExecMainCode of a process that a signal has ended: CLD_KILLED and CLD_DUMPED."""

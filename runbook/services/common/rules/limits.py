@@ -23,7 +23,7 @@ from runbook.wording import size
 SUSPENDED = KnownCause(
     "daemon.suspended",
     "the process of the daemon is suspended",
-    hint="let {program} continue. If it has lost its session meanwhile, it ends and must be started again",
+    hint="let {program} continue. If it has lost its session meanwhile, it exits and must be started again",
     on_host="kill -CONT {pid}",
     source="signal(7), SIGSTOP; the freezer of cgroups; docker pause",
 )

@@ -34,16 +34,16 @@ _ERROR = re.compile(r"^[EF]\d{4} |(?i:error|exception|fatal|failed|cannot|unable
 
 FAILED = KnownCause(
     "daemon.failed",
-    "the daemon has ended, and nothing starts it again",
-    hint="correct what the evidence shows, then start {program}; if it ends again, read `{log}`",
+    "the daemon has exited, and nothing restarts it",
+    hint="correct what the evidence shows, then start {program}; if it exits again, read `{log}`",
     on_host="systemctl reset-failed {unit} && systemctl start {unit}",
     source="systemd.service(5), Restart=; systemd.unit(5), StartLimitBurst=",
     kind=Kind.EFFECT,
 )
 KEEPS_ENDING = KnownCause(
     "daemon.keeps-ending",
-    "the daemon ends, and is started again",
-    hint="read why {program} ends, and correct that; it is then started again by itself",
+    "the daemon exits, and is restarted",
+    hint="read why {program} exits, and correct that; it is then started again by itself",
     on_host="journalctl -n 50 --no-pager -u {unit}",
     source="systemd.service(5), Restart=; Docker's 'Start containers automatically'",
     kind=Kind.EFFECT,

@@ -171,7 +171,7 @@ def _unit_fault(daemon: HostDaemon) -> str:
     if daemon.unit_property("Result") == "resources":
         return "its EnvironmentFile, its PIDFile or another thing that it needs is missing"
     if failed := re.search(r"path=(\S+) ;.*ignore_errors=no.*status=([1-9]\d*)", daemon.unit_property("ExecStartPre")):
-        return f"its ExecStartPre, {failed[1]}, ended with status {failed[2]}"
+        return f"its ExecStartPre, {failed[1]}, exited with status {failed[2]}"
     return _UNIT_FAULTS.get(daemon.exit_status, "")
 
 

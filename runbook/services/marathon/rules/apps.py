@@ -52,14 +52,14 @@ MISSING = KnownCause(
     "app.missing",
     "an app of the parameters does not exist",
     hint="deploy it again; if it was removed on purpose, remove it from the parameters",
-    command="runbook rollout SITE --mode apply --chapters {chapter}",
+    command="runbook apply SITE --chapters {chapter}",
     source="the parameters",
 )
 SCALED_DOWN = KnownCause(
     "app.scaled-down",
     "the app was scaled below its parameters",
     hint="scale it up again; if this was done on purpose, lower its instances in the parameters",
-    command="runbook rollout SITE --mode apply --chapters {chapter}",
+    command="runbook apply SITE --chapters {chapter}",
     source="the parameters",
 )
 ENDLESS = KnownCause(

@@ -41,7 +41,7 @@ QUORUM = KnownCause(
     "master.quorum-wrong",
     "the master has another quorum than the parameters",
     hint="chapter 2 sets it, and restarts the masters in a safe order; with too small a quorum the log can split",
-    command="runbook rollout SITE --mode apply --chapters 2",
+    command="runbook apply SITE --chapters 2",
     source="mantl/mantl#1225",
 )
 NO_CONTAINERIZER = KnownCause(

@@ -26,7 +26,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "mysql.no-root-password",
         "no root password reached the image",
         hint="chapter 6 writes the files with the passwords",
-        command="runbook rollout SITE --mode apply --chapters 6",
+        command="runbook apply SITE --chapters 6",
         source=_IMAGE,
         pattern=re.compile(
             r"(?i)password option is not specified|specify one of M\w+_ROOT_PASSWORD|M\w+_ROOT_PASSWORD (?:is )?not set"

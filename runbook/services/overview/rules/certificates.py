@@ -18,7 +18,7 @@ from runbook.services.registry.trust import CERTIFICATES
 from runbook.site import Site
 from runbook.views.headroom import Gauge
 
-_CHAPTER_7 = "runbook rollout SITE --mode apply --chapters 7"
+_CHAPTER_7 = "runbook apply SITE --chapters 7"
 _RENEW = "get a new certificate and name it in registry.tls; chapter 7 then installs it, and restarts the registry"
 
 EXPIRED = KnownCause(

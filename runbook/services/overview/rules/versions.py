@@ -26,7 +26,7 @@ from runbook.wording import first
 
 
 def _risk(name: str, cause: str, hint: str, chapters: str = "", severity: Severity = Severity.PROBLEM) -> KnownCause:
-    command = f"runbook rollout SITE --mode plan --chapters {chapters}" if chapters else ""
+    command = f"runbook plan SITE --chapters {chapters}" if chapters else ""
     source = "docs/reference/versions.md"
     return KnownCause(
         f"version.{name}", cause, hint=hint, command=command, source=source, kind=Kind.RISK, severity=severity

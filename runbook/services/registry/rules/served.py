@@ -30,7 +30,7 @@ from runbook.steps.containers import Published, way_out
 
 RECENT = 900
 """Seconds for which an error in the log of a running container counts."""
-APPLY = "runbook rollout SITE --mode apply --chapters {chapter} --hosts {host}"
+APPLY = "runbook apply SITE --chapters {chapter} --hosts {host}"
 _LOG = "docker logs --tail 50 {container}"
 _SOURCE = "Docker 20.10.24"
 _STAMP = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\S* (.*)", re.DOTALL)
@@ -54,7 +54,7 @@ STOPPED = KnownCause(
 )
 ENDS = KnownCause(
     "container.ends",
-    "container ends by itself",
+    "container exits by itself",
     hint="correct what its log reports; applying chapter {chapter} replaces a container that differs from the "
     "parameters",
     on_host=_LOG,
@@ -87,7 +87,7 @@ OTHER_PORT = KnownCause(
     "container published at another port",
     hint="correct the port in the parameters, or replace {container}, which interrupts it",
     command=APPLY,
-    source="document 8.3.4",
+    source="original manual, 8.3.4",
 )
 DETACHED = KnownCause(
     "container.detached",
@@ -110,7 +110,7 @@ UNREACHABLE = KnownCause(
     hint="it answers within {container}: open port {port} for this machine, or leave that port out of open_ports, so "
     "that it is reached through SSH",
     on_host="iptables -S",
-    source="document 8.3.2",
+    source="original manual, 8.3.2",
     kind=Kind.EFFECT,
 )
 WRONG_ANSWER = KnownCause(
@@ -118,7 +118,7 @@ WRONG_ANSWER = KnownCause(
     "no valid answer",
     hint="{hint}",
     on_host=_LOG,
-    source="document 8.3.2",
+    source="original manual, 8.3.2",
     kind=Kind.EFFECT,
 )
 CAUSES = (

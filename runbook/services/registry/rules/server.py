@@ -21,7 +21,7 @@ from runbook.services.registry.rules.served import CAUSES, ServedPort, log_since
 from runbook.site import Site
 from runbook.wording import first
 
-APPLY = "runbook rollout SITE --mode apply --chapters 7 --hosts {host}"
+APPLY = "runbook apply SITE --chapters 7 --hosts {host}"
 _SOURCE = "distribution 2.8.2 and 3.1.1: registry/registry.go, registry/handlers/app.go, the filesystem driver"
 _STORED = "http.response.status=201"
 """In the line for an upload that has succeeded."""
@@ -95,8 +95,8 @@ SILENT = KnownCause(
     "registry.unavailable",
     "the registry does not answer as expected",
     hint="{hint}",
-    command="runbook rollout SITE --mode verify --chapters 7",
-    source="document 7.4.3",
+    command="runbook verify SITE --chapters 7",
+    source="original manual, 7.4.3",
     kind=Kind.SYMPTOM,
 )
 READ_ONLY = KnownCause(
@@ -113,7 +113,7 @@ NO_DELETIONS = KnownCause(
     "the registry refuses deletions with 405",
     hint="recreate its container with deletion enabled, or set registry.delete_enabled to false",
     command=APPLY,
-    source="document 7.5.2",
+    source="original manual, 7.5.2",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )
@@ -199,7 +199,7 @@ def damaged(cluster: ClusterReading) -> list[Finding]:
     output = hosts.run(storage.damaged_script(directory), deadline=cluster.patience or storage.DEADLINE)[host.name]
     if output.error or output.stderr:
         reason = output.failure() if output.error else first(output.stderr.splitlines(), 3)
-        hint = f"check the disk of {directory}; `runbook rollout SITE --mode verify --chapters 7` waits longer"
+        hint = f"check the disk of {directory}; `runbook verify SITE --chapters 7` waits longer"
         raise StepFailed(f"the registry's files could not be read: {reason}", hint)
     return list(storage.damaged_files(host.name, output.stdout))
 

@@ -73,7 +73,7 @@ OTHER_REGISTRY = KnownCause(
     "its variables name another registry",
     hint="replace {container} by one with the variables of the parameters",
     command=APPLY,
-    source="document 8.3.4",
+    source="original manual, 8.3.4",
 )
 VARIABLES_IGNORED = KnownCause(
     "web-ui.variables-ignored",
@@ -87,7 +87,7 @@ CUT_OFF = KnownCause(
     "it cannot reach the registry",
     hint="allow the containers of {host} to reach {address}",
     on_host="iptables -S",
-    source="document 8.3.2",
+    source="original manual, 8.3.2",
     kind=Kind.EFFECT,
 )
 NOT_LISTED = KnownCause(
@@ -95,7 +95,7 @@ NOT_LISTED = KnownCause(
     "does not list the registry's repositories",
     hint="read the log of {container}",
     on_host=_LOG,
-    source="document 8.3.2",
+    source="original manual, 8.3.2",
     kind=Kind.SYMPTOM,
 )
 

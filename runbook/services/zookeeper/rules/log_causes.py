@@ -273,7 +273,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         r"Invalid server id: \d+",
         "a member that is not in its list takes part in the election",
         "stop a former member that still runs; if it is a member, run chapter 1 on all hosts",
-        command="runbook rollout SITE --mode plan --chapters 1",
+        command="runbook plan SITE --chapters 1",
     ),
     _logged(
         "leader-record-too-long",

@@ -13,7 +13,7 @@ from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.wording import plural
 
 _SOURCE = "ZooKeeper's Administrator's Guide of 3.4.6, Clustered Setup"
-_VERIFY = "runbook rollout SITE --mode verify --chapters 1"
+_VERIFY = "runbook verify SITE --chapters 1"
 
 NO_QUORUM = KnownCause(
     "zookeeper.no-quorum",
@@ -36,7 +36,7 @@ STANDALONE = KnownCause(
     "zookeeper.standalone",
     "the member runs alone, and gives its clients other data than the ensemble",
     hint="it was started without server lines: let chapter 1 restart it, which loses what was written to it alone",
-    command="runbook rollout SITE --mode apply --chapters 1 --hosts {host}",
+    command="runbook apply SITE --chapters 1 --hosts {host}",
     source=_SOURCE,
     kind=Kind.EFFECT,
 )

@@ -464,7 +464,7 @@ def test_backup_states_its_limits(part: DataPart, app: dict[str, Any], tmp_path:
 
 @pytest.mark.parametrize(
     ("answer", "error"),
-    [("exit 1", "has ended"), ("echo 'disk 9 8 1'", r"may need 1\.0 MB, and Docker's disk has 1\.0 kB free")],
+    [("exit 1", "has exited"), ("echo 'disk 9 8 1'", r"may need 1\.0 MB, and Docker's disk has 1\.0 kB free")],
 )
 def test_scratch_server_is_removed_after_a_failure(
     fleet: Fleet, server: SshServer, monkeypatch: pytest.MonkeyPatch, answer: str, error: str

@@ -138,7 +138,7 @@ def test_tasks_without_health_are_explained() -> None:
     sick = task(1, host="node1", healthCheckResults=[{"alive": False, "lastFailureCause": "500 Server Error"}])
     findings = list(explain(in_11(app, tasks=[sick, task(2, host="node2"), task(3, host="node3", startedAt=None)]), []))
     assert causes(findings) == [
-        ("node1", "a task is not healthy"),
+        ("node1", "a task is unhealthy"),
         ("node2", "the health of a task is unknown"),
         ("node3", "a task is still starting"),
     ]

@@ -375,7 +375,7 @@ def test_the_name_that_marathon_announces_is_resolved_on_a_peer(name: str, is_wr
     ("line", "command"),
     [
         ("Failed to load unknown flag 'ip.bak'", "mv --backup=numbered /etc/mesos-slave/ip.bak /root/ && systemctl"),
-        ("Failed to load flag 'port': Failed to load value 'x'", "runbook rollout SITE --mode apply --chapters 3"),
+        ("Failed to load flag 'port': Failed to load value 'x'", "runbook apply SITE --chapters 3"),
     ],
 )
 def test_a_refused_flag_is_traced_to_its_file(line: str, command: str) -> None:
@@ -594,7 +594,7 @@ def test_a_master_is_started_only_with_its_quorum_and_its_replica(quorum: str, r
     host = install_mesos(ModelHost(), "mesos-master", {"quorum": quorum, "work_dir": "/w"}).mkdir(f"/w/{replica}")
     (finding,) = why_down(MasterDaemon, host)
     assert harm in finding.hint
-    assert finding.command.startswith("runbook rollout SITE --mode plan" if harm else "systemctl start")
+    assert finding.command.startswith("runbook plan SITE" if harm else "systemctl start")
 
 
 def test_a_slave_is_started_only_if_it_is_known_not_to_be_drained() -> None:

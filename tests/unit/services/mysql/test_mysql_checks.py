@@ -61,7 +61,7 @@ def test_server_runs_where_its_data_is() -> None:
     [
         (replace(PLACE, port=8501), CONTAINER, "Marathon names port 8501, but the container publishes 8500->3306"),
         (replace(PLACE, host="node1"), CONTAINER, "the task runs on node1, but its data is on node2"),
-        (PLACE, replace(CONTAINER, running=False, exit_code=1), "container 771b0ba79c3d ended with 1"),
+        (PLACE, replace(CONTAINER, running=False, exit_code=1), "container 771b0ba79c3d exited with 1"),
         (replace(PLACE, state="unhealthy"), CONTAINER, "its health check fails"),
         (replace(PLACE, state="running"), CONTAINER, "not known to be healthy"),
     ],

@@ -195,7 +195,10 @@ def test_durability_test_kills_no_server_that_may_lose_its_data(cluster: Cluster
 
 
 def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) -> None:
-    with Hosts.of(cluster.site()) as hosts, pytest.raises(GateRefused, match=r"mysql\.0\) on node1; data in /opt/mysql"):
+    with (
+        Hosts.of(cluster.site()) as hosts,
+        pytest.raises(GateRefused, match=r"mysql\.0\) on node1; data in /opt/mysql"),
+    ):
         DurabilityTest(hosts).approved_place()
 
 

@@ -93,7 +93,7 @@ def test_known_failures_are_found_in_the_log(cause: str, line: str) -> None:
     (finding,) = of_log(site(), ENDED, log)
     assert (finding.subject, finding.cause) == ("/mysql", cause)
     assert line.strip() in finding.evidence
-    assert "container 771b0ba79c3d, ended with 1" in finding.evidence
+    assert "container 771b0ba79c3d, exited with 1" in finding.evidence
     assert finding.hint
 
 

@@ -74,7 +74,7 @@ def test_containers_are_read_with_their_tasks() -> None:
         app="/mysql",
     )
     assert newest.status == "running since 2016-08-03 07:32:16"
-    assert oldest.status == "ended with 137, out of memory at 2016-08-03 07:31:00"
+    assert oldest.status == "exited with 137, out of memory at 2016-08-03 07:31:00"
     assert host.of_task("mysql.1") is newest
     with pytest.raises(NotFound, match=r"no container of the task mysql\.9"):
         host.of_task("mysql.9")

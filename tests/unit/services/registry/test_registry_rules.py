@@ -84,7 +84,7 @@ def test_a_registry_that_answers_needs_no_container() -> None:
     [
         ({"Running": False, "ExitCode": 2}, "container not running", "docker start registry"),
         ({"Paused": True}, "container paused", "docker unpause registry"),
-        ({"Restarting": True}, "container ends by itself", "docker logs --tail 50 registry"),
+        ({"Restarting": True}, "container exits by itself", "docker logs --tail 50 registry"),
         ({"Running": False, "ExitCode": 137, "OOMKilled": True}, "killed for lack of memory", "docker start registry"),
     ],
 )
@@ -153,7 +153,7 @@ def test_a_process_that_uses_the_port_is_reported() -> None:
 
 
 def test_a_missing_container_is_created_by_its_chapter() -> None:
-    assert fault(with_containers()).command == "runbook rollout SITE --mode apply --chapters 7 --hosts node1"
+    assert fault(with_containers()).command == "runbook apply SITE --chapters 7 --hosts node1"
 
 
 def test_a_silent_docker_leaves_the_container_unexamined() -> None:
@@ -224,7 +224,7 @@ def test_a_host_without_trust_is_reported_once_the_registry_answers() -> None:
     assert ids(clients.trust, docker(ADDRESS)) == ids(clients.trust, docker(), SILENT) == []
     (finding,) = found(clients.trust, docker("10.1.1.1:5000"), False)
     assert finding.evidence.endswith("insecure registries of Docker: 10.1.1.1:5000")
-    assert finding.command == "runbook rollout SITE --mode apply --chapters 7 --hosts node1"
+    assert finding.command == "runbook apply SITE --chapters 7 --hosts node1"
 
 
 def test_broken_settings_do_not_show_whom_an_old_docker_trusts() -> None:

@@ -673,7 +673,7 @@ def test_an_empty_member_is_started_only_while_the_others_have_a_quorum(member: 
 
 
 def test_chapter_1_is_offered_only_if_it_would_not_fail_for_another_member(member: Member) -> None:
-    assert member.finding(member.report, *QUORUM).command.startswith("runbook rollout")
+    assert member.finding(member.report, *QUORUM).command.startswith("runbook apply")
     assert member.finding(member.report).command.endswith("zkServer.sh start")
 
 
@@ -687,7 +687,7 @@ def test_no_id_is_written_that_zoo_cfg_gives_to_another_member(member: Member) -
     text = member.zoo_cfg.read_text().replace("server.3", "server.x").replace("server.1", "server.3")
     host = member.with_cfg(text.replace("server.x", "server.1"), myid=f"{member.data} 1", runs="7", pidfile="7")
     (finding,) = member.cluster(host, dict.fromkeys(ALL, "follower")).found(configuration.myid, "node3")
-    assert finding.command.startswith("runbook rollout")
+    assert finding.command.startswith("runbook apply")
 
 
 def test_a_quorum_that_needs_the_damaged_member_is_not_that_of_the_others(member: Member) -> None:
