@@ -13,10 +13,13 @@ if TYPE_CHECKING:
     from runbook.chapter import section as section
     from runbook.errors import RunbookError as RunbookError
     from runbook.errors import StepFailed as StepFailed
+    from runbook.events import Note as Note
+    from runbook.events import emit_note as emit_note
     from runbook.findings import Finding as Finding
     from runbook.findings import Findings as Findings
     from runbook.operations.arguments import Validation as Validation
     from runbook.operations.operation import Operation as Operation
+    from runbook.records.conclusion import Conclusion as Conclusion
     from runbook.remote.changing import begin_change as begin_change
     from runbook.remote.checks import CheckOutcome as CheckOutcome
     from runbook.remote.checks import CheckResult as CheckResult
@@ -56,9 +59,11 @@ if sys.platform == "win32":  # every command would end with a traceback, for lac
 _PUBLIC = {
     "chapter": ("Chapter", "section"),
     "errors": ("RunbookError", "StepFailed"),
+    "events": ("Note", "emit_note"),
     "findings": ("Finding", "Findings"),
     "operations.arguments": ("Validation",),
     "operations.operation": ("Operation",),
+    "records.conclusion": ("Conclusion",),
     "remote.changing": ("begin_change",),
     "remote.checks": ("CheckOutcome", "CheckResult", "Precondition"),
     "remote.diff": ("Differences",),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, ClassVar
@@ -75,6 +75,15 @@ class Finding:
 
     def __str__(self) -> str:
         return "\n  ".join(filter(None, [self.summary, f"hint: {self.hint}", self.next_step]))
+
+
+def by_cause(findings: Iterable[Finding]) -> list[list[Finding]]:
+    """Group findings by severity and cause: problems, what is unknown, warnings, then what is in order."""
+    order = (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING, Severity.OK)
+    groups: dict[tuple[str, str, str], list[Finding]] = {}
+    for finding in sorted(findings, key=lambda finding: order.index(finding.severity)):
+        groups.setdefault((finding.severity, finding.id, finding.cause), []).append(finding)
+    return list(groups.values())
 
 
 @dataclass(frozen=True, repr=False)

@@ -187,10 +187,6 @@ def _print(pruning: _Pruning, rules: str, keep: datetime | None) -> None:
         heading.append(f"cut-off: begun before {keep.isoformat(' ', 'seconds')}")
     total = len({*pruning.names, *(item.id for item in pruning.backups)})
     echo(f"{'; '.join(heading)}; {len(pruning.names)} of {plural(total, 'backup')} to remove", err=True)
-    if pruning.names:
-        echo("to remove:", err=True)
-    for name in pruning.names:
-        echo(name)
     for item in pruning.backups:
         if item.id not in pruning.reasons:
             _print_retention(item, pruning.retention, is_removed=item.id in pruning.names)
@@ -198,6 +194,10 @@ def _print(pruning: _Pruning, rules: str, keep: datetime | None) -> None:
             echo(f"{item.id} is kept: {'; '.join(pruning.reasons[item.id])}", err=True)
     if any(reason.startswith(OLDEST) for reasons in pruning.reasons.values() for reason in reasons):
         echo("oldest: a rule also keeps the oldest backup until it has enough days, weeks or other periods", err=True)
+    if pruning.names:
+        echo("to remove:", err=True)
+    for name in pruning.names:
+        echo(name)
 
 
 def _print_retention(item: Backup, retention: Retention, *, is_removed: bool) -> None:

@@ -93,8 +93,10 @@ def _run(command: Sequence[str]) -> tuple[int, str]:
     words = list(command)
     if words[0] == "runbook":
         words[:1] = _RUNBOOK
+    # Two pipes into one log would lose the order of the lines.
+    stderr = subprocess.STDOUT if _has_one_output() else subprocess.PIPE
     try:
-        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr)
     except OSError as error:
         return 127, f"{command[0]} could not be started: {error.strerror}"
     # systemd signals all processes of a unit. This one must outlive the command, which closes its record.
@@ -102,13 +104,20 @@ def _run(command: Sequence[str]) -> tuple[int, str]:
     with process, ThreadPoolExecutor(2) as pool:
         printed, errors = pool.map(_passed_on, (process.stdout, process.stderr), (sys.stdout.buffer, sys.stderr.buffer))
     status = process.returncode
-    if status == 0 or (printed and _is_closed_record(printed[-1])):
+    if status == 0 or any(map(_is_closed_record, printed)):
         return status, ""
     ending = f"exited with status {status}"
     if status < 0:
         ending = f"was killed by signal {-status}"
         status = 128 - status
     return status, "\n".join([f"{shlex.join(command)} {ending}", *(errors or printed)])
+
+
+def _has_one_output() -> bool:
+    try:
+        return os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
+    except OSError:
+        return False
 
 
 def _passed_on(source: IO[bytes] | None, target: IO[bytes]) -> list[str]:

@@ -12,6 +12,7 @@ from runbook.chapter import Chapter, section
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
+from runbook.records.conclusion import Conclusion
 from runbook.site.arguments import OperationArguments, SiteDirectory, one_of
 from runbook.views.tables import Table
 from runbook.wording import first
@@ -42,6 +43,11 @@ class ExportApps(Chapter):
         directory = self.site.file.parent / Path(to).expanduser() if to else self.directory / "export"
         report = run.export(self.arguments.target, sources.of_site(self.site), directory)
         self._report = report
+        lines = [report.summary, *(f"⚠ {text}" for text in (*report.notes, *report.warnings))]
+        for cause in report.causes:
+            if apps := cause.apps.get("open"):
+                lines.append(f"⚠ {first(apps, 3)}: {cause.title} [{cause.name}]")
+        Conclusion(f"For what differs, and the secrets and data to move, open {directory}/report.html", lines).record()
         heading, *rows = report.table
         caption = "; ".join([report.summary, *report.notes, *report.warnings, f"open {directory / 'report.html'}"])
         return Table(pd.DataFrame(rows, columns=heading), caption)

@@ -153,6 +153,10 @@ class History:
     """What sections returned in the last attempt (`runbook.records.results`). Earlier results may be out of date."""
     note_levels: dict[str, str] = field(default_factory=dict)
     """The level that each of the `notes` had last (`runbook.events.NoteLevel`)."""
+    earlier_notes: set[str] = field(default_factory=set)
+    """Those of the `notes` that only an earlier attempt has made."""
+    conclusion: Entry = field(default_factory=dict)
+    """The last conclusion of the last attempt, if any (`runbook.records.conclusion`)."""
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -325,6 +329,8 @@ class History:
                 self._conclude()
                 self.stopped, self.closed = None, False
                 self.results = []
+                self.conclusion = {}
+                self.earlier_notes = set(self.notes)
                 self.opened["parameters"] = entry.get("parameters", self.opened["parameters"])
                 self.inputs |= {name: entry[name] for name in INPUTS}
                 if entry.get("accepted"):  # the plan was made for other files
@@ -336,6 +342,8 @@ class History:
                 self._begin_attempt(entry["attempt"], entry)
             case "result":
                 self.results.append({name: entry[name] for name in entry if name not in ("event", "seq", "prev")})
+            case "conclusion":
+                self.conclusion = entry
             case "stored":
                 self.stored[entry["chapter"], entry["name"]] = entry["value"]
             case "undo_log":
@@ -353,6 +361,7 @@ class History:
             case "note":
                 lock_notes.add(self.notes, entry["text"])
                 self.note_levels[entry["text"]] = entry.get("level", "note")
+                self.earlier_notes.discard(entry["text"])
             case "output_cut":
                 size = f"{entry['characters']} characters" if "characters" in entry else f"{entry['bytes']} bytes"
                 self.notes.append(f"{entry['messages']} messages ({size}) of a cell's output were cut")

@@ -1,4 +1,4 @@
-"""What the sections of an operation return, as `result` events of the journal, and as text.
+"""What the sections of an operation return, as `result` events of the journal.
 
 A result has a `caption`, and `columns` and `rows` unless the caption is all. Steps and checks have their own events.
 """
@@ -6,23 +6,21 @@ A result has a `caption`, and `columns` and `rows` unless the caption is all. St
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict
-from itertools import groupby
-from operator import attrgetter
 from typing import Any
 
 import pandas as pd
 
 from runbook import events
-from runbook.findings import Finding, Findings
+from runbook.findings import Findings
 from runbook.records.journal import Entry
 from runbook.remote.checks import CheckResult
 from runbook.remote.results import ApplyResult
 from runbook.secrets import mask, mask_data
 from runbook.site.values import shortened
 from runbook.views.headroom import Headroom
-from runbook.views.tables import Table, folded
+from runbook.views.tables import Table
 
 EVENT = "result"
 ROWS = 1000
@@ -58,7 +56,8 @@ def _content(value: object) -> dict[str, Any] | None:
                 _fullest(value), f"{len(value.gauges)} values measured; of each kind, the nearest to its limit"
             )
         case Table():
-            return _table(value.frame, value.caption)
+            hidden = {"hidden": list(value.hidden)} if value.hidden else {}
+            return _table(value.frame, value.caption) | hidden
         case pd.DataFrame():
             return _table(value, "")
     return {"kind": "text", "caption": shortened(mask(_text(value)), LONGEST)}
@@ -111,30 +110,3 @@ def of_last_attempt(entries: Iterable[Entry]) -> list[Entry]:
         elif entry["event"] == EVENT:
             results.append({name: value for name, value in entry.items() if name not in ("event", "seq", "prev")})
     return results
-
-
-def lines(result: Mapping[str, Any], width: int) -> Iterator[str]:
-    """Yield a result as text. Tables are at most `width` characters wide."""
-    yield ": ".join(filter(None, [f"{result['section']} {result['title']}", result["caption"]]))
-    rows = result.get("rows", ())
-    if result["kind"] == "findings":
-        yield from (f"  {line}" for line in _finding_lines(rows))
-    elif rows:
-        frame = pd.DataFrame(rows, columns=list(dict.fromkeys(result["columns"])), dtype=object)
-        yield from (f"  {line}".rstrip() for line in folded(frame, width - 2).splitlines())
-    if result.get("more"):
-        yield f"  and {result['more']:,} more: see the report of the record"
-
-
-def _finding_lines(rows: Iterable[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield recorded findings; neighbours share their hint. Older records have no ids or commands."""
-    findings = [Finding(**{**row, "involves": ()}) for row in rows]
-    for (hint, next_step), group in groupby(findings, attrgetter("hint", "next_step")):
-        for finding in group:
-            line, *further = finding.summary.split("\n")
-            yield f"{finding.severity}: {line} [{finding.id}]" if finding.id else f"{finding.severity}: {line}"
-            yield from (f"  {line}" for line in further)
-        if hint:
-            yield f"  hint: {hint}"
-        if next_step:
-            yield f"  {next_step}"

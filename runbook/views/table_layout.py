@@ -10,23 +10,32 @@ from itertools import groupby
 READABLE = 12
 """Minimum width of a cell in characters, unless its text is shorter."""
 LONGEST_WORD = 18
-"""Longer words, such as digests and ids of tasks, may be broken anywhere."""
+"""Longer words, such as digests and ids of tasks, may be broken anywhere in HTML, where they are copied whole."""
 
 
 @dataclass(frozen=True)
 class TextColumn:
-    """A column as text. `kind` is `number`, `state`, `literal`, `log` or `text`."""
+    """A column as text. `kind` is `number`, `state`, `literal`, `log` or `text`.
+
+    Words of up to `longest_word` characters stay whole.
+    """
 
     name: str
     cells: Sequence[str]
     kind: str = "text"
+    longest_word: int = LONGEST_WORD
 
     @cached_property
     def width(self) -> int:
         """The least width of the cells in characters. Text is wrapped at spaces, and within a very long word."""
         longest = max(map(len, self.cells), default=0)
         words = (len(word) for cell in self.cells for word in cell.split())
-        return max(min(longest, READABLE), min(max(words, default=0), LONGEST_WORD))
+        return max(min(longest, READABLE), min(max(words, default=0), self.longest_word))
+
+    @property
+    def least(self) -> int:
+        """The least width of the cells and the heading."""
+        return max([self.width, *map(len, self.name.split())])
 
 
 def split(columns: Sequence[TextColumn], width: int, gap: int) -> Iterator[list[TextColumn]]:
@@ -38,7 +47,7 @@ def split(columns: Sequence[TextColumn], width: int, gap: int) -> Iterator[list[
     """
 
     def needed(part: Sequence[TextColumn]) -> int:
-        return sum(max([column.width, *map(len, column.name.split())]) + gap for column in part)
+        return sum(column.least + gap for column in part)
 
     if needed(columns) > width:
         columns = [column for column in columns if any(column.cells)] or columns

@@ -10,13 +10,14 @@ import io
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import zip_longest
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
 from runbook.secrets import mask
 from runbook.views import table_html
 from runbook.views.marks import LITERAL, tone
-from runbook.views.table_layout import READABLE, TextColumn, split
+from runbook.views.table_layout import TextColumn, split
 
 if TYPE_CHECKING:  # pandas and rich take longer to import than most chapters take to open
     import pandas as pd
@@ -78,10 +79,12 @@ class Table:
         return table_html.render(self._text_columns(most), self.caption, searchable=False) + more
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        for position, part in enumerate(split(self._text_columns(), options.max_width + _GAP, _GAP)):
+        width = options.max_width
+        for position, part in enumerate(split(_unbroken(self._text_columns(), width), width + _GAP, _GAP)):
             if position:
                 yield ""
-            yield _text_table(part, title=None if position else self.caption or None, title_justify="left")
+            title = None if position else self.caption or None
+            yield _text_table(part, _widths(part, width, _GAP), title=title, title_justify="left")
 
     def __repr__(self) -> str:
         columns = [
@@ -118,24 +121,43 @@ def folded(frame: pd.DataFrame, width: int | None = None) -> str:
 
     width = width or min(shutil.get_terminal_size((WIDEST, 24)).columns, WIDEST)
     rows = text_rows(frame)
+    columns = _unbroken(_text_columns(frame, {}), width)
+    widths = _widths(columns, width, gap=2)
     console = Console(width=width, file=io.StringIO(), color_system=None, legacy_windows=False)
     with console.capture() as captured:
-        if rows and _least_width(rows) > width:
+        if rows and widths is None:
             for row in rows:
                 console.print(Text("\n".join(f"{name}: {value}" for name, value in row.items() if value)))
                 console.print()
         else:
-            console.print(_text_table(_text_columns(frame, {}), box=None))
+            console.print(_text_table(columns, widths, box=None))
     return "\n".join(line.rstrip() for line in captured.get().rstrip().splitlines())
 
 
-def _least_width(rows: list[dict[str, str]]) -> int:
-    """Return the minimum width of a table, in characters, at which no cell wraps at less than `READABLE`."""
+def _unbroken(columns: Iterable[TextColumn], width: int) -> list[TextColumn]:
+    """Return the columns such that a word stays whole if `width` has room for it: a broken name cannot be copied."""
+    unbroken = []
+    for column in columns:
+        lengths = (len(word) for cell in column.cells for word in cell.split())
+        longest = max((length for length in lengths if length <= width), default=0)
+        unbroken.append(replace(column, longest_word=max(longest, column.longest_word)))
+    return unbroken
 
-    def least(texts: Iterable[str]) -> int:
-        return min(max(map(len, texts)), READABLE)
 
-    return sum(least([name, *(row[name] for row in rows)]) + 1 for name in rows[0]) - 1
+def _widths(columns: Sequence[TextColumn], width: int, gap: int) -> list[int] | None:
+    """Return the width of each column, after the widest have given way; None if they cannot fit."""
+    from rich.cells import cell_len
+
+    def widest(column: TextColumn) -> int:
+        return max(cell_len(line.expandtabs()) for text in (column.name, *column.cells) for line in text.split("\n"))
+
+    widths = [min(max(widest(column), 1), width) for column in columns]
+    while sum(widths) + gap * (len(columns) - 1) > width:
+        spare = [position for position, column in enumerate(columns) if widths[position] > max(column.least, 1)]
+        if not spare:
+            return None
+        widths[max(spare, key=widths.__getitem__)] -= 1
+    return widths
 
 
 def _text_columns(frame: pd.DataFrame, kinds: Mapping[str, str]) -> list[TextColumn]:
@@ -150,7 +172,7 @@ def _text_columns(frame: pd.DataFrame, kinds: Mapping[str, str]) -> list[TextCol
     return columns
 
 
-def _text_table(columns: Sequence[TextColumn], **options: Any) -> RichTable:
+def _text_table(columns: Sequence[TextColumn], widths: Sequence[int] | None, **options: Any) -> RichTable:
     from rich.table import Table as RichTable
     from rich.text import Text
 
@@ -159,8 +181,8 @@ def _text_table(columns: Sequence[TextColumn], **options: Any) -> RichTable:
         return Text(text, mark.style if mark else "")
 
     table = RichTable(show_edge=False, pad_edge=False, **options)
-    for column in columns:
-        table.add_column(Text(column.name), overflow="fold")
+    for column, width in zip_longest(columns, widths or ()):
+        table.add_column(Text(column.name), overflow="fold", max_width=width)
     for row in zip(*(column.cells for column in columns), strict=True):
         table.add_row(*map(cell, columns, row))
     return table

@@ -15,6 +15,7 @@ import pandas as pd
 
 from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable
+from runbook.events import Note
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, members
 from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -150,8 +151,12 @@ class ConfigurationPart(RestorablePart):
         for host, plan in zip(hosts, plans, strict=True):
             for note in plan.notes:
                 noted.setdefault(note, []).append(host.name)
-        notes = [f"{', '.join(names)}: {note}" for note, names in noted.items()]
-        notes += [f"{_lacking(backup, host)}; it is left as it is" for host in self._selected() if host not in hosts]
+        notes: list[str] = [Note(f"{', '.join(names)}: {note}", Note.of(note).level) for note, names in noted.items()]
+        notes += [
+            Note.warning(f"{_lacking(backup, host)}; it is left as it is")
+            for host in self._selected()
+            if host not in hosts
+        ]
         question = "write the saved configuration; each daemon reads it at its next start"
         rows = [(item.host, item.subject, item.summary) for item in differences if not item.obstacle]
         request = GateRequest(RESTORE_CONFIGURATION, question, pd.DataFrame(rows, columns=["host", "path", "change"]))
@@ -200,7 +205,9 @@ class ConfigurationPart(RestorablePart):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
             elif wanted != present and host.read_only:
                 notes.append(
-                    f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
+                    Note.warning(
+                        f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
+                    )
                 )
             elif wanted != present:
                 steps.append(_step(path, wanted, present))

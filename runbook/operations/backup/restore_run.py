@@ -7,10 +7,11 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.errors import GateRefused, RecordError, RunbookError, StepFailed
+from runbook.events import Note, emit_note
 from runbook.operations.backup.data.part import RESTORE_DATA
 from runbook.operations.backup.database.plan import LEFTOVERS, RESTORE_DATABASE
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
-from runbook.operations.backup.saving import FATAL, announce, note, record_failure
+from runbook.operations.backup.saving import FATAL, announce, record_failure
 from runbook.operations.backup.undo import Plans, Undo
 from runbook.operations.operation import Operation
 from runbook.remote.changing import begin_change
@@ -35,6 +36,7 @@ class RestoreRun:
     """One run of the restore of `parts`. `stateful`: the parts that must not be half restored when apps start.
 
     `ages`: the age of the backup for the gates, then those at which an approval in the parameters may have been made.
+    `done`: by part, what is confirmed as restored. `failed`: for each part that has ended, the items that still differ.
     """
 
     operation: Operation
@@ -45,11 +47,17 @@ class RestoreRun:
     ages: Sequence[str] = ()
     _approved: set[str] = field(default_factory=set)
     _coming: frozenset[str] = frozenset()
+    done: dict[str, list[Difference]] = field(default_factory=dict)
+    failed: dict[str, list[str]] = field(default_factory=dict)
 
-    def show(self) -> None:
-        """Record the differences, and in a plan its conditions and gates. An error does not hide the other parts."""
+    def show(self) -> bool:
+        """Record the differences, and in a plan its conditions and gates. An error does not hide the other parts.
+
+        Return whether all parts are known to be as in the backup.
+        """
         self.undo.name_earlier_state()
         planned: list[Difference] = []
+        is_equal = True
         for part in self.parts:
             try:
                 if self.operation.mode is Mode.PLAN:
@@ -58,29 +66,34 @@ class RestoreRun:
                     announce(f"compare {part.name}")
                     part.coming = self._coming
                     differences = part.compare(self.backup)
+                    is_equal &= not differences
                     self._expect(differences)
                     _record(part, differences, Status.WOULD_CHANGE)
             except FATAL:
                 raise
             except RunbookError as error:
                 record_failure("restore", part.name, error)
+                is_equal = False
         # If other items can be restored, the plan must not fail: only then can it approve them.
         if planned and all(item.obstacle for item in planned):
             summary = f"nothing can be restored: {first([item.subject for item in planned], 5)}"
             StepResult("restore", "plan", Status.FAILED, summary).record()
+        return is_equal and not planned
 
     def _show_plan(self, part: RestorablePart) -> RestorePlan:
         plan = self._plan(part)
         self._ask({part: plan})
         for text in plan.notes:
-            note(text)
+            emit_note(text)
         _record(part, plan.differences, Status.WOULD_CHANGE)
         for condition in self._conditions(part, plan, self.parts):
             outcome = self.operation.check(condition.claim, condition.probe).outcome
             if outcome.holds:
-                note(f"condition holds: {condition.claim}")
+                emit_note(Note.detail(f"condition holds: {condition.claim}"))
             else:
-                note(f"an apply changes nothing until {condition.claim}: {outcome.hint or outcome.text}")
+                emit_note(
+                    Note.warning(f"an apply changes nothing until {condition.claim}: {outcome.hint or outcome.text}")
+                )
         return plan
 
     def apply(self) -> None:
@@ -104,18 +117,17 @@ class RestoreRun:
         plans = self._cleared(self.parts)
         for plan in plans.values():
             for text in plan.notes:
-                note(text)
+                emit_note(text)
         if any(plan.feasible for plan in plans.values()):
-            note(f"after a failure, continue with --backup {self.backup.id}")
-        failed = []
+            emit_note(Note.detail(f"after a failure, continue with --backup {self.backup.id}", at_once=True))
         for part in self.parts:
             # With several parts, the others have taken time since this one was planned.
             plan = plans[part] if len(plans) == 1 else self._cleared([part], " again, just before its turn")[part]
             left = self._restore(part, plan)
             if not left or self._is_whole(part).holds:
                 self.undo.end_part(part.name)
-            failed += left
-        return failed
+            self.failed[part.name] = left
+        return [item for items in self.failed.values() for item in items]
 
     # before any change
 
@@ -255,7 +267,7 @@ class RestoreRun:
             try:
                 self._record_changes(part, plan, {})
             except RunbookError as further:
-                note(_uncompared(part, further))
+                emit_note(Note.warning(_uncompared(part, further)))
             raise
         try:
             left = self._record_changes(part, plan, reasons)
@@ -263,7 +275,7 @@ class RestoreRun:
             raise
         except RunbookError as error:
             for subject, reason in reasons.items():
-                note(f"{subject}: {reason}")
+                emit_note(Note.warning(f"{subject}: {reason}"))
             error.message = _uncompared(part, error)
             record_failure("restore", part.name, error)
             raise
@@ -280,6 +292,7 @@ class RestoreRun:
         left = [replace(item, obstacle=reasons.get(item.subject, item.obstacle)) for item in part.compare(self.backup)]
         places = {(item.host, item.subject) for item in left}
         if done := [item for item in plan.feasible if (item.host, item.subject) not in places]:
+            self.done[part.name] = done
             _record(part, done, Status.CHANGED)
         unseen = sorted(reasons.keys() - {item.subject for item in left})
         return left + [Difference(part.name, subject, "failed", obstacle=reasons[subject]) for subject in unseen]

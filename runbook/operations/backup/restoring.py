@@ -12,9 +12,11 @@ from typing import Annotated
 import pandas as pd
 
 from runbook.chapter import section
-from runbook.errors import BackupError, ParameterError
+from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
+from runbook.events import Note, emit_note
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
+from runbook.operations.backup.conclusions import part_lines, restored_lines
 from runbook.operations.backup.data.beside import DataBeside
 from runbook.operations.backup.data.directory import objection_to
 from runbook.operations.backup.database.beside import DatabaseBeside, objection_to_name
@@ -22,10 +24,11 @@ from runbook.operations.backup.moments import EarlierBackups, TypedMoment, ages,
 from runbook.operations.backup.part import Part, RestorablePart
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.restore_run import RestoreRun
-from runbook.operations.backup.saving import applicable, note
+from runbook.operations.backup.saving import applicable
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo import UNTOUCHED, NothingToUndo, Undo, interrupted
 from runbook.operations.operation import Operation
+from runbook.records.conclusion import Conclusion
 from runbook.remote.changing import record_standing
 from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.modes import Mode
@@ -111,6 +114,7 @@ class Restore(Operation):
         if arguments.into:
             self._refuse_wrong_into()
         self._narrowing = ""
+        self._heading: list[str] = []
         if arguments.before and BACKUP not in self.choices.fixed:
             self._narrowing = self._explain_before()
         wanted = named or {name for name, kind in RESTORABLE.items() if not kind.on_request} - set(arguments.without)
@@ -238,13 +242,13 @@ class Restore(Operation):
         """Read every file that the restore needs, and return the parts of the backup. Raises BackupError."""
         manifest, chosen = self._backup.manifest, {part.name for part in self._parts()}
         if self._narrowing:
-            note(self._narrowing)
-        note(f"backup {manifest.id}, {span(self._backup)}: the needed files are intact")
-        note(f"it is {self._ages[-1]}")
+            emit_note(self._narrowing)
+        emit_note(Note.detail(f"backup {manifest.id}, {span(self._backup)}: the needed files are intact"))
+        emit_note(Note.detail(f"it is {self._ages[-1]}"))
         for name in sorted(chosen & manifest.shortcomings.keys()):
-            note(f"{name} is not whole in this backup: {manifest.shortcomings[name]}")
+            emit_note(Note.warning(f"{name} is not whole in this backup: {manifest.shortcomings[name]}"))
         for name in self._absent:
-            note(f"the backup has no {name}, which is left as it is")
+            emit_note(Note.warning(f"the backup has no {name}, which is left as it is"))
         proofs = proofs_of(self._backup)
         provable = {name for name, kind in RESTORABLE.items() if kind.prove is not Part.prove}
         rows = []
@@ -254,7 +258,15 @@ class Restore(Operation):
             if name in chosen:
                 restored, selected = "yes", ", ".join(self._selection.within.get(name, ["all"]))
             rows.append((name, manifest.parts[name].get("text", ""), restored, str(proof), selected))
-        return Table(pd.DataFrame(rows, columns=["part", "content", "restored", "proof", "selected"]), manifest.id)
+        frame = pd.DataFrame(rows, columns=["part", "content", "restored", "proof", "selected"])
+        proved = [(name, proof, selected) for name, _, _, proof, selected in rows if name in chosen]
+        self._heading = [f"Backup {manifest.id} of {manifest.started:%Y-%m-%d %H:%M} UTC, {self._ages[-1]}"]
+        if self.mode is not Mode.APPLY:
+            self._heading += part_lines(
+                [(" ", name, f"selected: {what}; proof: {proof}") for name, proof, what in proved]
+            )
+        Conclusion("", self._heading).record()
+        return Table(frame, manifest.id, hidden=("restored",))  # scripts read it; it only means "selected"
 
     def _parts(self) -> list[RestorablePart]:
         """Return the parts to restore. Raises BackupError unless all that they need is intact, which is read once."""
@@ -287,17 +299,53 @@ class Restore(Operation):
         parts = self._parts()
         names = [part.name for part in parts]
         if BACKUP in self.choices.fixed:
-            note(f"{self.choices.origin} chose the backup {self._backup.id}")
+            emit_note(Note.detail(f"{self.choices.origin} chose the backup {self._backup.id}"))
         for text in self.arguments.passed_over(self._backup, names):
-            note(text)
+            emit_note(Note.warning(text))
         kind = NothingToUndo if self.arguments.into else Undo
         undo = kind(self._save_to, self.site, self._backup, self._selection, names, self._command())
         run = RestoreRun(self, self._backup, parts, undo, self._stateful(undo), [self._planned_age, *self._ages])
         if self.mode is Mode.APPLY:
-            run.apply()
-        else:
-            run.show()
+            self._apply(run)
+        elif run.show():
+            Conclusion("✓ Nothing to restore: all that is selected is as in the backup.", self._heading).record()
         return self.changes()
+
+    def _apply(self, run: RestoreRun) -> None:
+        """Restore, and record what was replaced and how to undo it, also after a failure."""
+        try:
+            run.apply()
+        except RecordError:
+            raise
+        except RunbookError:
+            self._record_conclusion(run, run.undo.standing)
+            raise
+        if not run.done:
+            self._record_conclusion(run, ["✓ Nothing to restore."])
+        elif self.arguments.into:
+            self._record_conclusion(run, [f"✓ Restored into {self.arguments.into}. The live data is unchanged."])
+        else:
+            self._record_conclusion(run, [f"✓ Restored from backup {self._backup.id}."])
+
+    def _record_conclusion(self, run: RestoreRun, verdict: Sequence[str]) -> None:
+        commands = list(map(self._undo_command, run.undo.steps))
+        if commands:
+            verdict = [
+                *verdict,
+                "To undo it, which discards what was written since, plan this, then add `--mode apply`:",
+            ]
+        lines = [*self._heading, *restored_lines(run.done, run.failed)]
+        has_ended = len(run.failed) == len(run.parts)
+        Conclusion("\n".join(verdict), lines, commands, covers_changes=has_ended).record()
+
+    def _undo_command(self, step: str) -> str:
+        """Return the command for a step of an `UndoOrder`, without the options that the site's `backups` supply."""
+        words = ["runbook", "restore", str(self.site.file)]
+        if self._save_to != self.site.backups.store and "--directory" not in shlex.split(step):
+            words += ["--directory", str(self._save_to)]
+        if list(map(Path, self.arguments.identities)) != [self.site.backups.identity]:
+            words += [word for path in self.arguments.identities for word in ("--identity", path)]
+        return f"{shlex.join(words)} --backup {step}"
 
     def _command(self) -> str:
         """Return the command with the stores and keys of this run, without a backup and a selection."""

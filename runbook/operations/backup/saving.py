@@ -12,7 +12,8 @@ from pydantic import StrictBool
 
 from runbook.chapter import section
 from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed
-from runbook.events import emit, emit_progress
+from runbook.events import Note, emit_note, emit_progress
+from runbook.operations.backup import conclusions
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
@@ -20,6 +21,7 @@ from runbook.operations.backup.part import Part
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.operation import Operation
+from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.hosts import Hosts
@@ -42,10 +44,7 @@ FATAL = (RecordError, LockHeld, LockUnavailable)
 
 Saver = Callable[[BackupWriter], dict[str, Any]]
 
-
-def note(text: str) -> None:
-    """Record something that the operator should know."""
-    emit(event="note", text=text)
+note = emit_note  # the released name
 
 
 def applicable(site: Site, selection: BackupSelection) -> list[type[Part]]:
@@ -85,21 +84,25 @@ def save_parts(
         except RunbookError as error:
             writer.failures[name] = mask(error.message)
             if for_undoing:
-                note(f"the copy for undoing lacks the part {name}: {writer.failures[name]}")
+                emit_note(Note.warning(f"the copy for undoing lacks the part {name}: {writer.failures[name]}"))
             else:
                 record_failure("backup", f"save {name}", error)
         seconds[name] = time.monotonic() - began
-    backup = writer.finish(record, note)
+    backup = writer.finish(record, lambda text: emit_note(Note.warning(text)))
     for name, summary in writer.parts.items():
         StepResult("backup", f"save {name}", Status.CHANGED, summary["text"], seconds=seconds[name]).record()
         health = backup.manifest.health(name)
         for item, reason in health.lacks.items():
             if for_undoing:
-                note(f"the copy for undoing lacks {item}: {reason}")
+                emit_note(Note.warning(f"the copy for undoing lacks {item}: {reason}"))
             else:
                 StepResult("backup", f"save {name}: {item}", Status.FAILED, reason).record()
         if health.unfinished:
-            note(f"{name} is saved as an interrupted restore has left it, and cannot serve as the last backup")
+            emit_note(
+                Note.warning(
+                    f"{name} is saved as an interrupted restore has left it, and cannot serve as the last backup"
+                )
+            )
     return backup
 
 
@@ -171,14 +174,18 @@ class BackUp(Operation):
         Raises BackupError. If a part or an item fails, the others are saved, and the backup is marked as partial.
         """
         if self.mode is Mode.VERIFY:
-            return self.check("the last backup has all parts and is intact", self._is_intact, deadline=0)
+            result = self.check("the last backup has all parts and is intact", self._is_intact, deadline=0)
+            if result.holds:
+                Conclusion(f"✓ The last backup is intact: {result.outcome.text}.").record()
+            return result
         # In the reverse order of restoring: the image of each app that is saved was pushed before.
         parts = [kind(self.hosts(), self._selection) for kind in reversed(PARTS) if kind.name in self._chosen]
         if self.mode is Mode.PLAN:
-            for part in parts:
-                self._preview(part)
+            lines = conclusions.part_lines([self._preview(part) for part in parts])
+            lines += conclusions.not_saved(self._unsaved_registries())
+            Conclusion(f"Nothing was saved yet. A backup would go to {self._root}", lines, covers_changes=True).record()
             for text in self._unsaved_registries():
-                note(f"not covered: {text}")
+                emit_note(Note.detail(f"not covered: {text}"))
             return self.changes()
         with Store.create(self._root).writer(self.site.name, self._recipients) as writer:
             writer.uncovered += [f"the part {name}" for name in self._present if name not in self._chosen]
@@ -186,14 +193,16 @@ class BackUp(Operation):
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
         manifest = backup.manifest
         for text in manifest.uncovered:
-            note(f"not covered: {text}")
+            emit_note(Note.detail(f"not covered: {text}"))
+        conclusions.of_backup(manifest, writer.new_bytes).record()
         if not manifest.complete:
             whole = [name for name in manifest.parts if name not in manifest.shortcomings]
             message = f"backup {backup.id} is partial in {', '.join(manifest.shortcomings)}"
             hint = "what was saved can be restored; fix the causes and back up again"
             raise BackupError(f"{message}; whole: {', '.join(whole) or 'no part'}", hint)
         self.store("backup", lambda: backup.id)
-        note(f"backup {backup.id} is complete: {size(manifest.size)}, of which {size(writer.new_bytes)} are new")
+        sizes = f"{size(manifest.size)}, of which {size(writer.new_bytes)} are new"
+        emit_note(Note.detail(f"backup {backup.id} is complete: {sizes}"))
         return self.changes()
 
     def _unsaved_registries(self) -> list[str]:
@@ -206,19 +215,23 @@ class BackUp(Operation):
         ]
 
     @staticmethod
-    def _preview(part: Part) -> None:
+    def _preview(part: Part) -> tuple[str, str, str]:
+        """Record what a part would save, and return its row of the conclusion."""
         try:
-            StepResult("backup", f"save {part.name}", Status.WOULD_CHANGE, part.preview()).record()
+            text = part.preview()
         except FATAL:
             raise
         except RunbookError as error:
             record_failure("backup", f"save {part.name}", error)
+            return "✗", part.name, "cannot be saved"
+        StepResult("backup", f"save {part.name}", Status.WOULD_CHANGE, text).record()
+        return "○", part.name, text
 
     def _is_intact(self) -> CheckOutcome:
         store = Store.open(self._root)
         backup = store.find("last", self.site.name, self._chosen)
         for text in store.passed_over(backup, self._chosen):
-            note(text)
+            emit_note(Note.warning(text))
         if partial := [name for name in self._chosen if name in backup.manifest.shortcomings]:
             text = f"{backup.id} is partial in {', '.join(partial)}"
             return CheckOutcome(False, text, hint="make a new backup", final=True)
@@ -266,10 +279,10 @@ class ProveBackup(Operation):
         backup = self._backup
         kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
         for text in self.arguments.passed_over(backup, [kind.name for kind in self._kinds]):
-            note(text)
+            emit_note(Note.warning(text))
         for name, other in self._newest.items():
             if other.id != backup.id:
-                note(f"this run does not prove the last backup of {name}: {other.id}")
+                emit_note(Note.warning(f"this run does not prove the last backup of {name}: {other.id}"))
         if self.mode is Mode.PLAN:
             backup.require()
             self.check(f"backup {backup.id} is intact", lambda: CheckOutcome(True, "every file has its digest"))
@@ -285,9 +298,11 @@ class ProveBackup(Operation):
         try:
             keep_proofs(backup, self.directory.name, results)
         except RecordError as error:
-            note(f"the results are in the record, but not beside the backup: {error.message}")
+            emit_note(Note.warning(f"the results are in the record, but not beside the backup: {error.message}"))
         if proved := [name for name, result in results.items() if result is ProofResult.EQUAL]:
-            note(f"proved: {', '.join(proved)} of {backup.id}")
+            emit_note(Note.detail(f"proved: {', '.join(proved)} of {backup.id}"))
+        lines = conclusions.part_lines([("✓", name, outcomes[name].text) for name in proved])
+        Conclusion(f"Proved of backup {backup.id}: {', '.join(proved) or 'no part'}.", lines).record()
         if others := [f"{name} ({result})" for name, result in results.items() if name not in proved]:
             raise StepFailed(f"not proved: {', '.join(others)}", "fix the causes above, and prove it again")
         rows = [(name, outcome.text) for name, outcome in outcomes.items()]
@@ -316,8 +331,8 @@ class ProveBackup(Operation):
         """Record a proof without raising an error, so that one that fails does not end the others."""
         check(f"{part} of {self._backup.id} can be restored", lambda: outcome, mode=Mode.VERIFY, deadline=0)
         if shortcoming := self._backup.manifest.health(part).shortcoming:
-            note(f"the proof of {part} covers only what was saved: {shortcoming}")
+            emit_note(Note.warning(f"the proof of {part} covers only what was saved: {shortcoming}"))
         if not outcome.evaluated:
-            note(f"the proof of {part} was not tried: {outcome.text}")
+            emit_note(Note.warning(f"the proof of {part} was not tried: {outcome.text}"))
             return ProofResult.NOT_TRIED
         return ProofResult.EQUAL if outcome.holds else ProofResult.DIFFERS

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -12,8 +12,9 @@ import pandas as pd
 from msgspec.structs import replace
 
 from runbook.errors import BackupError, RecordError
+from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
-from runbook.operations.backup.saving import note, save_parts
+from runbook.operations.backup.saving import save_parts
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.standing import RestoreStanding
 from runbook.operations.backup.undo_order import DATABASE, SavedRun, UndoOrder
@@ -53,7 +54,8 @@ def _noted(root: Path, backup: Backup, site: Site) -> list[tuple[Path, RestoreAt
 class Undo:
     """What one run of the restore of `backup` keeps in the store at `root`, and records for the case that it dies.
 
-    `command` restores from the same store with the same keys, for hints.
+    `command` restores from the same store with the same keys, for hints. Once the run has ended, `steps` has those of
+    its `UndoOrder`, unless a comparison must come first, and `standing` what an error has left.
     """
 
     def __init__(
@@ -65,6 +67,8 @@ class Undo:
         parts: Collection[str],
         command: str = "runbook restore SITE",
     ) -> None:
+        self.steps: Sequence[str] = ()
+        self.standing: Sequence[str] = ()
         self._root = root
         self._site = site
         self._backup = backup
@@ -89,21 +93,27 @@ class Undo:
             texts += standing.changes(10, "that run")
             if steps := UndoOrder([run], BackupSelection(), attempt.parts).steps:
                 texts.append(f"what it overwrote is saved as {', and '.join(steps)}")
-            note("; ".join(texts))
+            emit_note(Note.warning("; ".join(texts)))
 
     def name_way_back(self) -> None:
         """Record how to undo what was changed, unless the last note on that still holds."""
-        lines = self._way_back(self._attempt)
+        order = self._order(self._attempt)
+        lines = order.lines()
+        if not order.doubtful:
+            self.steps = order.steps
         if lines == self._announced:
             return
-        for line in lines or [f"do not undo with {', '.join(self._attempt.saved)}: nothing in it was overwritten"]:
-            note(line)
+        for line in lines or [
+            Note.warning(f"do not undo with {', '.join(self._attempt.saved)}: nothing in it was overwritten")
+        ]:
+            emit_note(line)
 
     def name_standing(self) -> None:
         """After an error, record what was changed and what to do next."""
         if self._attempt.parts:
-            for line in self._standing():
-                note(line)
+            self.standing = self._standing()
+            for line in self.standing:
+                emit_note(Note.detail(line))
         if self._attempt.parts or self._announced:
             self.name_way_back()
 
@@ -115,13 +125,13 @@ class Undo:
 
     def _record_standing(self) -> None:
         if self._attempt.parts:
-            way_back = self._way_back(self._attempt) or [_NO_WAY_BACK]
+            way_back = list(map(str, self._order(self._attempt).lines())) or [_NO_WAY_BACK]
             record_standing(*self._standing(), *way_back)
 
-    def _way_back(self, attempt: RestoreAttempt) -> list[str]:
+    def _order(self, attempt: RestoreAttempt) -> UndoOrder:
         own = SavedRun(self._root.resolve(), attempt, [self._copied[name] for name in attempt.saved])
         continued = [run for run in self._earlier if self._continues(run.attempt)]
-        return UndoOrder([*continued, own], self._selection, self._parts).lines()
+        return UndoOrder([*continued, own], self._selection, self._parts)
 
     def _continues(self, earlier: RestoreAttempt) -> bool:
         """Return whether undoing this run also undoes an interrupted one.
@@ -184,7 +194,9 @@ class Undo:
         if causes := failure or first([f"{item}: {why}" for item, why in lacks.items() if item not in covered], 5):
             message = f"what clients have written to {part.name} meanwhile cannot be saved, so it is not restored"
             raise BackupError(f"{message}: {causes}", "fix the cause, stop those clients, and restore again")
-        note(f"{part.name} is saved again, with all that its clients had written when they were locked out")
+        emit_note(
+            Note.detail(f"{part.name} is saved again, with all that its clients had written when they were locked out")
+        )
         self._add_copy(saved, [part])
 
     def _add_copy(self, saved: Backup, parts: Collection[RestorablePart]) -> None:
@@ -193,16 +205,22 @@ class Undo:
         superseded = {part.name for part in whole if part.accumulates_copies}
         kept = [name for name in self._attempt.saved if not self._copied[name].parts.keys() <= superseded]
         if outdated := [name for name in self._attempt.saved if name not in kept]:
-            note(f"do not undo with {', '.join(outdated)}: {saved.id} is a later copy, and takes its place")
+            emit_note(
+                Note.detail(
+                    f"do not undo with {', '.join(outdated)}: {saved.id} is a later copy, and takes its place",
+                    at_once=True,
+                )
+            )
         self._copied[saved.id] = saved.manifest
         self._attempt = replace(self._attempt, saved=(*kept, saved.id))
         if self._attempt.parts:
             self._keep_before_change()
         if self._earlier:
-            note(f"what this run overwrites is saved in {self._root} as {saved.id}")
+            emit_note(Note.detail(f"what this run overwrites is saved in {self._root} as {saved.id}", at_once=True))
             return
-        self._announced = self._way_back(replace(self._attempt, parts=self._parts, items=None))
-        note("; ".join([f"what is overwritten is saved in {self._root}", *self._announced]))
+        self._announced = self._order(replace(self._attempt, parts=self._parts, items=None)).lines()
+        text = "; ".join([f"what is overwritten is saved in {self._root}", *self._announced])
+        emit_note(Note.detail(text, at_once=True))
 
     def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
         """Remember, until `end`, that a part is being changed. `unchanged`: its items, if it will `report` on them."""
@@ -277,7 +295,7 @@ class Undo:
             attempt.keep(Store.create(root))
         except (BackupError, RecordError) as error:
             self._unwritable.add(root)
-            note(f"a later run will not know whether this restore has ended: {error.message}")
+            emit_note(Note.warning(f"a later run will not know whether this restore has ended: {error.message}"))
 
 
 class NothingToUndo(Undo):

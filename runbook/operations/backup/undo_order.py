@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from runbook.errors import BackupError
+from runbook.events import Note
 from runbook.operations.backup.selection import BackupSelection
 from runbook.store import Store
 from runbook.store.attempts import ItemChange, RestoreAttempt
@@ -87,19 +88,24 @@ class UndoOrder:
         for run in reversed(runs):
             self._add(run)
 
+    @property
+    def doubtful(self) -> list[str]:
+        """The tables of which it is unknown whether the last run has replaced them."""
+        items = self._runs[-1].attempt.items or {}
+        return tables([item for item, change in items.items() if change is ItemChange.UNKNOWN])
+
     def lines(self) -> list[str]:
         """Return it for the operator; nothing if no copy has anything that was changed."""
         if not self.steps:
             return self.remarks
         order = ", then ".join(self.steps)
-        items = self._runs[-1].attempt.items or {}
-        if doubtful := tables([item for item, change in items.items() if change is ItemChange.UNKNOWN]):
+        if doubtful := self.doubtful:
             warning = f"compare before any undoing: it discards newer rows of {first(doubtful, 10)}, replaced or not"
-            return [f"{warning}; the earlier state is in the backup {order}", *self.remarks]
-        return [f"to undo this, restore the backup {order}", *self.remarks]
+            return [Note.warning(f"{warning}; the earlier state is in the backup {order}"), *self.remarks]
+        return [Note.detail(f"to undo this, restore the backup {order}", at_once=True), *self.remarks]
 
     def _add(self, run: SavedRun) -> None:
-        self.remarks += [f"{name}, which an interrupted run made, cannot be read" for name in run.lost]
+        self.remarks += [Note.warning(f"{name}, which an interrupted run made, cannot be read") for name in run.lost]
         items = self._database_items(run)
         for copy in run.copies:
             selection = BackupSelection()
@@ -114,8 +120,10 @@ class UndoOrder:
                 self.steps.append(f"{self._named(run, copy)} {selection.options}")
         if run.dump and (left := tables((run.changed & run.held) - items)):
             self.remarks.append(
-                f"undoing keeps {first(left, 10)} as after an interrupted run; to get the rows from before that "
-                f"beside them, restore with --backup {self._named(run, run.dump)} --tables NAMES --into NAME"
+                Note.warning(
+                    f"undoing keeps {first(left, 10)} as after an interrupted run; to get the rows from before that "
+                    f"beside them, restore with --backup {self._named(run, run.dump)} --tables NAMES --into NAME"
+                )
             )
         self._newer |= _only_tables(run.held)
         self._missing -= run.held & items

@@ -2,8 +2,9 @@
 
 chapter      the methods of the notebook; the first runs the catalogue (`runbook.causes`)
 measured     the numbers that the next check compares with
-access       the services that let anyone in
+access       the services that have no authentication
 backups      the age of the last backup and proof; which hosts could be rebuilt
+verdict      the sentence on the cluster with which the check ends
 """
 
 from runbook.operations.cluster_check.chapter import ClusterCheck

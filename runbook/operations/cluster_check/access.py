@@ -1,4 +1,4 @@
-"""Which services let anyone in, and what that allows. All requests only read.
+"""Which services have no authentication, and what that allows. All requests only read.
 
 An open service is a warning; it is a problem if the parameters describe it as protected.
 
@@ -36,7 +36,7 @@ _MASTER: Mapping[str, tuple[str, ...]] = {
 
 
 def findings(site: Site) -> list[Finding]:
-    """Return a finding for each instance that lets anyone in, or of which that could not be determined."""
+    """Return a finding for each instance that has no authentication, or of which that could not be determined."""
     asks: Mapping[Role, Callable[[Site, HostParameters], Iterator[Finding]]] = {
         "marathon": _marathon,
         "mesos_master": _master,
@@ -50,7 +50,7 @@ def findings(site: Site) -> list[Finding]:
             return list(asks[role](site, host))
         except ServiceError as error:
             hint = error.hint or "run the check again"
-            return [Finding(host.name, f"{role}: who is let in is unknown", error.message, hint, Severity.UNKNOWN)]
+            return [Finding(host.name, f"{role}: its authentication is unknown", error.message, hint, Severity.UNKNOWN)]
 
     # The members of ZooKeeper share their ACLs.
     instances = [(role, host) for role in asks for host in site.having(role)[: 1 if role == "zookeeper" else None]]
@@ -71,7 +71,7 @@ def _marathon(site: Site, host: HostParameters) -> Iterator[Finding]:
     if _answers_anyone(Protection.of_marathon(site), url, "/v2/deployments"):
         evidence = f"whoever reaches {url} can read every app with its env, and run any command as root on the slaves"
         hint = f"start it with --http_credentials and set marathon.credentials, {_FIREWALL}"
-        yield Finding(host.name, "Marathon lets anyone in", evidence, hint, _severity(site.marathon.credentials))
+        yield Finding(host.name, "Marathon has no authentication", evidence, hint, _severity(site.marathon.credentials))
 
 
 def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
@@ -84,7 +84,7 @@ def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
             f"them ends its tasks), {_FIREWALL}"
         )
         severity = _severity(site.mesos.credentials and required.isdisjoint(PROTECTING))
-        yield Finding(host.name, "the master lets anyone in", evidence, hint, severity)
+        yield Finding(host.name, "the master has no authentication", evidence, hint, severity)
 
 
 def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
@@ -100,7 +100,7 @@ def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
             if any(acl.id.scheme == "world" and acl.perms & _CHANGING for acl in acls):
                 evidence = f"{path}: whoever reaches port {site.zookeeper.client_port} can {action}"
                 hint = f"restrict the ACL of every znode there (Marathon below 1.3 cannot use one), {_FIREWALL}"
-                yield Finding("", "ZooKeeper lets anyone in", evidence, hint, _severity(digest))
+                yield Finding("", "ZooKeeper has no authentication", evidence, hint, _severity(digest))
 
 
 def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
@@ -112,4 +112,4 @@ def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
         actions = "read, replace and delete" if registry.delete_enabled else "read and replace"
         evidence = f"whoever reaches {url} can {actions} the images that the slaves run"
         hint = f"set registry.security to tls, with user and password, {_FIREWALL}"
-        yield Finding(host.name, "the registry lets anyone in", evidence, hint, _severity(tls and registry.user))
+        yield Finding(host.name, "the registry has no authentication", evidence, hint, _severity(tls and registry.user))

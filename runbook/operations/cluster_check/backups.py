@@ -27,8 +27,8 @@ from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import ProofResult, proofs_of, refuted
 from runbook.wording import first, plural
 
-MAKE = "run: runbook backup SITE (with --directory DIR unless backups.store is set)"
-PROVE = "run: runbook backup verify DIR --restore SITE"
+MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
+PROVE = "run `runbook backup verify DIR --restore SITE`"
 LOSS_REPORTED = timedelta(days=7)
 """How long lost content is reported. It may have been removed on purpose, so the warning must end."""
 
@@ -48,7 +48,7 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
     own = [backup for backup in readable if backup.manifest.site == hosts.site.name]
     for name, problem in damaged.items():
         if f"-{hosts.site.name}-" in name:
-            yield Finding("", "a backup cannot be read", problem.message, "run: runbook backup verify DIR")
+            yield Finding("", "a backup cannot be read", problem.message, "run `runbook backup verify DIR`")
     if future := [backup.id for backup in own if backup.manifest.is_future]:
         hint = "correct the clock of this machine, or of the one that made it; such a backup is not counted"
         yield Finding("", "a backup is dated in the future", first(future, 3), hint, Severity.WARNING)
@@ -138,7 +138,7 @@ def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
             cause = "it is unknown whether it could be rebuilt"
             yield Finding(host, cause, unknown.cause, "repair that on the host", Severity.UNKNOWN)
         if missing := [item for item in items if isinstance(item, str)]:
-            hint = f"{MAKE}; keep your own copy of what that run names as not covered"
+            hint = f"{MAKE}; keep your own copy of what that run names as not saved"
             evidence = f"{backup.id} lacks {first(missing, 5)}"
             yield Finding(host, "could not be rebuilt", evidence, hint, Severity.WARNING)
     if whole := [host for host, missing in lacking.items() if not missing]:

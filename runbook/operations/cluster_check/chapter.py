@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from types import MappingProxyType
 
 from runbook.causes import ClusterReading, baseline
 from runbook.causes.baseline import Baseline
-from runbook.causes.diagnosis import check_everything
+from runbook.causes.diagnosis import check_everything, for_site
 from runbook.causes.thresholds import Thresholds
 from runbook.chapter import Chapter, section
 from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.facts import Found
 from runbook.facts.system import ProgramVersion
-from runbook.findings import Findings, Severity
+from runbook.findings import Finding, Findings, Severity
 from runbook.operations.cluster_check import access, backups
 from runbook.operations.cluster_check.measured import measured
+from runbook.operations.cluster_check.verdict import verdict
+from runbook.records.conclusion import Conclusion
 from runbook.remote.modes import Mode
 from runbook.views.headroom import Gauge, Headroom
 
@@ -34,6 +37,8 @@ class ClusterCheck(Chapter):
     arguments: Thresholds
 
     _gauges: Sequence[Gauge] = ()
+    _roots: Sequence[Finding] = ()
+    _examined: Mapping[str, Findings] = MappingProxyType({})
 
     @section("1", "Findings")
     def findings(self) -> Findings:
@@ -50,6 +55,8 @@ class ClusterCheck(Chapter):
         self._record_docker(cluster)
         self._gauges = diagnosis.gauges
         result = diagnosis.findings(self.site.name)
+        self._roots = list(diagnosis.roots)
+        self._judge("health", result)
         if result and self.mode is Mode.VERIFY:
             raise DriftFound("\n".join(item.summary for item in result), result.items[0].hint, result=result)
         return result
@@ -61,11 +68,12 @@ class ClusterCheck(Chapter):
 
     @section("3", "Who is let in")
     def access(self) -> Findings:
-        """Return the services that let anyone in, with what that allows.
+        """Return the services that have no authentication, with what that allows.
 
         Raises DriftFound in verify mode only if the parameters describe such a service as protected.
         """
         result = Findings(f"{self.site.name}, open services", tuple(access.findings(self.site)))
+        self._judge("authentication", result)
         problems = [item for item in result if item.severity is Severity.PROBLEM]
         if problems and self.mode is Mode.VERIFY:
             raise DriftFound("\n".join(item.summary for item in problems), problems[0].hint, result=result)
@@ -78,11 +86,19 @@ class ClusterCheck(Chapter):
         Raises DriftFound in verify mode if the directory of the backups is named, and one of these is not in order.
         """
         found = backups.findings(self.hosts(), self.arguments, datetime.now(UTC))
-        result = Findings(f"{self.site.name}, backups", tuple(found))
+        result = Findings(f"{self.site.name}, backups", tuple(for_site(finding, self.site) for finding in found))
+        self._judge("backups", result)
         wrong = [item for item in result if item.severity is not Severity.OK]
         if wrong and self.arguments.backups and self.mode is Mode.VERIFY:
             raise DriftFound("\n".join(item.summary for item in wrong), wrong[0].hint, result=result)
         return result
+
+    def _judge(self, subject: str, findings: Findings) -> None:
+        """Record the verdict so far, because later sections may fail or be left out."""
+        self._examined = {**self._examined, subject: findings}
+        left_out = [name for name in ("health", "authentication", "backups") if name not in self._examined]
+        known = (finding for result in self._examined.values() for finding in result)
+        Conclusion(verdict(self.site.name, self._roots, known, left_out), covers_changes=True).record()
 
     def _record_docker(self, cluster: ClusterReading) -> None:
         names = [host.name for host in self.site.having("docker")]

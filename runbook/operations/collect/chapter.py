@@ -22,13 +22,14 @@ from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import masked
 from runbook.operations.collect.sources import container_variables, containers_of, log_directories, sources, variables
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
+from runbook.records.conclusion import Conclusion
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
 from runbook.remote.ssh.shell import facts
 from runbook.site import HostParameters
 from runbook.site.arguments import HostNames, Moment, OperationArguments, Positive
 from runbook.views.tables import Table
-from runbook.wording import size
+from runbook.wording import first, plural, size
 
 MEGABYTE = 1_000_000
 
@@ -113,6 +114,11 @@ class CollectDiagnostics(Chapter):
         if len(errors) == len(names):
             message = f"no host answered; {bundle.directory} has only what this machine could read"
             raise CheckFailed(message, "check the network and the SSH key: runbook check SITE", result=table)
+        hosts = f"{len(answering)} of {plural(len(names), 'host')}"
+        lines = [f"Collected {plural(len(files), 'file')} ({size(sum(files.values()))}) from {hosts}."]
+        if bundle.notes:
+            lines.append(f"⚠ Incomplete: {first(sorted(bundle.notes), 5)}")
+        Conclusion(f"Open {bundle.directory}/index.html\nor send {bundle.archive}", lines).record()
         return table
 
     @section("2", "What stands out")

@@ -19,6 +19,7 @@ from runbook.operations.drain.settings import survive_restart
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.operations.drain.surplus import SIZES, OriginalSizes, Scaling, Surplus
 from runbook.operations.operation import Operation
+from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, Precondition, unmet
 from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.gates.request import GateRequest
@@ -39,7 +40,7 @@ from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
 from runbook.views.tables import Table
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 __all__ = ["DRAIN", "INTERRUPT", "SIZES", "DrainSlaves", "ReturnSlaves", "SlaveOperation"]
 
@@ -298,7 +299,17 @@ class DrainSlaves(SlaveOperation):
                 with part_of_a_change():  # a plan lists the return together with the command
                     self._return(host)
                 self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
+        if self.mode is Mode.APPLY:
+            self._conclusion().record()
         return self.changes()
+
+    def _conclusion(self) -> Conclusion:
+        names = [host.name for host in self.arguments.hosts]
+        if self.arguments.command:
+            return Conclusion(f"✓ Maintained, and back in service: {first(names, 10)}.")
+        command = ["runbook", "operate", "return_slaves", str(self.site.file), "-p", f"hosts={','.join(names)}"]
+        verdict = f"✓ Drained: {first(names, 10)}. After the maintenance, run:"
+        return Conclusion(verdict, commands=[f"{shlex.join(command)} --mode apply"])
 
     def _dispensable(self, host: HostParameters) -> Precondition:
         probe = partial(can_do_without, self.site, host)
@@ -354,6 +365,8 @@ class ReturnSlaves(SlaveOperation):
         refuse_containers(self.on(self.arguments.hosts), "mesos_slave", action="start", hint=_BY_HAND)
         for host in self.arguments.hosts:
             self._return(host)
+        if self.mode is Mode.APPLY:
+            Conclusion(f"✓ In service: {first([host.name for host in self.arguments.hosts], 10)}.").record()
         return self.changes()
 
     @section("2", "State of the slaves")

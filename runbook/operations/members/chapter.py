@@ -17,6 +17,7 @@ from runbook.operations.members import masters, steps
 from runbook.operations.members.ensemble import EnsembleOperation
 from runbook.operations.members.transition import Members, Transition
 from runbook.operations.operation import completeness
+from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.gates.request import GateRequest
@@ -67,6 +68,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
     needs = ("zookeeper",)
 
     _approved = False
+
+    _is_complete = False
 
     class Arguments(OperationArguments):
         previous: PreviousFile
@@ -189,12 +192,16 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         result = self.check("all daemons take part", lambda: completeness(self.site), deadline=180.0)
         if result.holds and self.mode is not Mode.PLAN and (findings := self._stranded_tasks()):
             raise DriftFound("\n".join(item.summary for item in findings), findings.items[0].hint, result=findings)
+        self._is_complete = result.holds
         return result
 
     @section("8", "Marathon starts tasks")
     def marathon_works(self) -> CheckResult:
         """Run the canary of chapter 1 (`runbook.services.zookeeper.marathon.canary`)."""
-        return canary(self.site, self.mode, self.hosts().approval, active=self.may_act)
+        result = canary(self.site, self.mode, self.hosts().approval, active=self.may_act)
+        if self.mode is Mode.APPLY and self._is_complete:
+            Conclusion(f"✓ All daemons take part. From now on, use {self.site.file}").record()
+        return result
 
     def _approve(self) -> None:
         """Before the first change, whichever section makes it: check the hosts, and ask for approval."""

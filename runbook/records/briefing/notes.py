@@ -15,9 +15,10 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     notes, warnings = [], []
     for text in dict.fromkeys(history.notes):
         level = history.note_levels.get(text)
+        origin = "in an earlier attempt: " if text in history.earlier_notes else ""
         if level == NoteLevel.WARNING:
-            warnings.append(text)
+            warnings.append(origin + text)
         elif record.verbose or level != NoteLevel.DETAIL:
-            notes.append(text)
+            notes.append(origin + text)
     yield from (Line(f"note: {text}") for text in notes)
     yield from (Line(f"⚠ {text}", style="yellow") for text in warnings)

@@ -1,23 +1,57 @@
-"""The result of an operation."""
+"""The result of an operation: its conclusion (`runbook.records.conclusion`), or else what its sections returned."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.records.briefing import changes
+from runbook.records.briefing import changes, findings
 from runbook.records.briefing.shown import ShownRecord
-from runbook.views.lines import Line
+from runbook.records.journal import Entry
+from runbook.records.section_history import expected_gates
+from runbook.views.lines import Line, paragraphs
+from runbook.views.marks import MARKS
+from runbook.views.tables import folded
+
+_STYLES = {mark.symbol: mark.tone.style for mark in MARKS.values()}
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield what an operation has found, changed, or would change."""
-    from runbook.records import results
-
-    for result in record.history.results:
-        yield from (Line(text, literal=True) for text in results.lines(result, record.width))
-    yield from changes.lines(record)
+    concluded = record.history.conclusion
+    blocks: list[Iterator[Line]] = []
+    if record.verbose or not concluded:
+        blocks += (_result(record, result) for result in record.history.results if result["kind"] != "findings")
+    blocks += [map(_marked, concluded.get("lines", ())), findings.lines(record)]
+    if record.verbose or not concluded.get("covers_changes"):
+        blocks.append(changes.lines(record))
+    yield from paragraphs(*blocks)
 
 
 def conclusion(record: ShownRecord) -> Iterator[Line]:
-    """Yield the verdict of an operation."""
-    yield from ()
+    """Yield the verdict of an operation, and its next commands."""
+    if concluded := record.history.conclusion:
+        yield from map(_marked, concluded["verdict"].splitlines())
+        yield from (Line(command, 1, literal=True) for command in concluded["commands"])
+
+
+def _marked(text: str) -> Line:
+    return Line(text, style=_STYLES.get(text[:1], ""))
+
+
+def _result(record: ShownRecord, result: Entry) -> Iterator[Line]:
+    yield Line(": ".join(filter(None, [f"{result['section']} {result['title']}", result["caption"]])), style="bold")
+    if result.get("rows") and (record.verbose or not _is_in_a_gate(record, result["rows"])):
+        import pandas as pd  # slow, and most briefings have no table
+
+        columns = [name for name in dict.fromkeys(result["columns"]) if name not in result.get("hidden", ())]
+        frame = pd.DataFrame(result["rows"], columns=columns, dtype=object)
+        for text in folded(frame, record.width - 2).splitlines():
+            yield Line(text, 1 if text else 0, literal=True)
+    if result.get("more"):
+        yield Line(f"and {result['more']:,} more: see the report of the record", 1)
+
+
+def _is_in_a_gate(record: ShownRecord, rows: list[Entry]) -> bool:
+    """Return whether a gate of the plan has the same table."""
+    texts = [{name: "" if value is None else str(value) for name, value in row.items()} for row in rows]
+    return any(gate["table"] == texts for gate in expected_gates(record.history.sections))

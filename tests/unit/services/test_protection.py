@@ -324,13 +324,13 @@ def test_open_services_are_reported(acls: dict[str, Any], credentials: str | Non
         )
         found = {finding.cause: finding for finding in access.findings(ours)}
     assert {cause: finding.severity for cause, finding in found.items()} == {
-        "Marathon lets anyone in": severity,
-        "the master lets anyone in": severity,
-        "ZooKeeper lets anyone in": severity,
-        "the registry lets anyone in": Severity.WARNING,
+        "Marathon has no authentication": severity,
+        "the master has no authentication": severity,
+        "ZooKeeper has no authentication": severity,
+        "the registry has no authentication": Severity.WARNING,
     }
-    assert "register a framework" in found["the master lets anyone in"].evidence
-    assert "register a slave" not in found["the master lets anyone in"].evidence
+    assert "register a framework" in found["the master has no authentication"].evidence
+    assert "register a slave" not in found["the master has no authentication"].evidence
     assert not any(map(authorized, marathon.requests))
 
 
@@ -338,4 +338,4 @@ def test_a_closed_service_is_not_reported_and_one_that_fails_is_unknown(acls: di
     with guarded([]) as marathon, Loopback(lambda _: [answer(500)]) as master:
         ours = site(mesos={"master": {"port": master.port}}, marathon={"http_port": marathon.port})
         (finding,) = access.findings(ours)
-    assert (finding.cause, finding.severity) == ("mesos_master: who is let in is unknown", Severity.UNKNOWN)
+    assert (finding.cause, finding.severity) == ("mesos_master: its authentication is unknown", Severity.UNKNOWN)

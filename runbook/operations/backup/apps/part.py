@@ -23,7 +23,7 @@ from runbook.errors import (
     ServiceError,
     StepFailed,
 )
-from runbook.events import emit_progress
+from runbook.events import Note, emit_progress
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.apps import service_ports
 from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
@@ -178,13 +178,15 @@ class AppDefinitions(RestorablePart):
         name = item.app.id
         values = field_values(without_fields(item.app.definition, ["constraints", "container.docker.image"]))
         if stale := [path for path, value in values.items() if moved.replace(value) != value]:
-            yield f"{name}: {first(stale, NAMED)} has a former address of a host: correct it after the restore"
+            yield Note.warning(
+                f"{name}: {first(stale, NAMED)} has a former address of a host: correct it after the restore"
+            )
         if not item.app.ran:
             yield f"{name} did not run all its instances when it was saved, and is not waited for"
         if not item.exists:
             for text in backup.manifest.uncovered:
                 if text.startswith(f"the data of {name} in "):
-                    yield f"the backup does not have {text}"
+                    yield Note.warning(f"the backup does not have {text}")
             if groups := [group for group in content["groups"] if _is_in(name, group)]:
                 yield f"{name}: the dependencies of {', '.join(groups)} set the order, but are not sent to Marathon"
 
@@ -288,7 +290,10 @@ def _adapted(
                 "Marathon refuses one outside the app's group"
             )
         ports = service_ports.successors(app.definition, existing, holders, reserved)
-        notes += (f"{app.id} gets the service port {new}: {holders[old]} has its {old}" for old, new in ports.items())
+        notes += (
+            Note.warning(f"{app.id} gets the service port {new}: {holders[old]} has its {old}")
+            for old, new in ports.items()
+        )
         definition = service_ports.replaced(marathon.sendable(app.definition, existing), ports)
         adapted.append(replace(app, definition=definition))
     return adapted, notes

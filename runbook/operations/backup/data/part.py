@@ -15,6 +15,7 @@ from typing import Any
 import pandas as pd
 
 from runbook.errors import BackupError, HostUnreachable, StepFailed
+from runbook.events import Note
 from runbook.facts.disks import DiskUsage
 from runbook.operations.backup.data.directory import AppDirectory, DirectoryState, objection_to
 from runbook.operations.backup.data.saving import DataSurvey
@@ -105,7 +106,11 @@ class DataPart(RestorablePart):
             elif target.state.staged:
                 notes.append(f"{directory.staged} is left from an interrupted restore, and can be removed")
         if any(target.state.kind != "absent" for target in replaced):
-            notes.append("no backup undoes a restore of data: stop the app and move DIRECTORY.before-restore-TIME back")
+            notes.append(
+                Note.warning(
+                    "no backup undoes a restore of data: stop the app and move DIRECTORY.before-restore-TIME back"
+                )
+            )
         question = "put the saved data in place; what is there becomes DIRECTORY.before-restore-TIME"
         table = pd.DataFrame(rows, columns=["host", "directory", "app", "change"])
         requests = (GateRequest(RESTORE_DATA, question, table),) if rows else ()
@@ -227,10 +232,10 @@ class DataPart(RestorablePart):
         summary, saved = backup.manifest.parts.get(self.name, {}), self._saved(backup)
         warnings = summary.get("warnings", {})
         items = [directory.item for directory in saved if directory.item in warnings]
-        notes = [f"{item} changed while it was saved: {warnings[item]}" for item in items]
+        notes = [Note.warning(f"{item} changed while it was saved: {warnings[item]}") for item in items]
         if summary.get("lacks"):
             lacking = {app for apps in saved.values() for app in apps} - set(summary["apps"])
-            notes += [f"the backup has only some of the directories of {app}" for app in sorted(lacking)]
+            notes += [Note.warning(f"the backup has only some of the directories of {app}") for app in sorted(lacking)]
         return notes
 
     def _difference(self, backup: Backup, target: DataTarget) -> Difference | None:

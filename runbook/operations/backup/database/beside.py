@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from runbook.errors import BackupError, RunbookError, StepFailed
+from runbook.events import Note
 from runbook.operations.backup.database.part import ROOM, DatabasePart
 from runbook.operations.backup.database.plan import DatabasePlan, row_difference, selected
 from runbook.operations.backup.database.staging import large_packets, load_table
@@ -144,7 +145,7 @@ class DatabaseBeside(DatabasePart):
         if others := [str(item) for item in chosen if item.kind in ("table", "view") and item not in tables]:
             yield f"left out, because they store no rows: {first(others, 10)}"
         if lacking := [item for item in saved.catalog.spared if self.selection.selects(self.name, item)]:
-            yield f"left out, because they could not be saved: {first(lacking, 10)}"
+            yield Note.warning(f"left out, because they could not be saved: {first(lacking, 10)}")
         yield from saved.limits(list(tables.values()))
         for item, state in tables.items():
             if len(_COLUMN.findall(state.statement)) > len(state.columns):
@@ -153,15 +154,19 @@ class DatabaseBeside(DatabasePart):
                 yield f"{item.path} has generated columns; to copy rows back: {statement}"
         if children := _referring_tables(console, tables):
             yield (
-                f"a cascade may have changed these referring tables, which are not selected: {first(children, 10)}; "
-                "add them to --tables, or load them afterwards with another name for --into"
+                Note.warning(
+                    f"a cascade may have changed these referring tables, which are not selected: "
+                    f"{first(children, 10)}; add them to --tables, or load them afterwards with another name for --into"
+                )
             )
         if recorded := backup.manifest.parts[self.name].get("binary_log"):
             position = LogPosition(**recorded)
             if has_position(console, position):
                 yield f"later changes are in the binary log from {position}"
             else:
-                yield f"later changes cannot be replayed: the server no longer has the binary log from {position}"
+                yield Note.warning(
+                    f"later changes cannot be replayed: the server no longer has the binary log from {position}"
+                )
 
     def _place(self, table: SqlItem) -> SqlItem:
         return table._replace(database=self._into.database)

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from runbook.errors import CheckFailed, StepFailed
-from runbook.events import emit
+from runbook.events import Note, emit_note
 from runbook.operations.backup.database.holding import HeldSaver, HeldTables
 from runbook.operations.backup.database.plan import RESTORE_DATABASE, DatabaseComparison, DatabasePlan, selected
 from runbook.operations.backup.database.reading import ItemReader
@@ -132,7 +132,7 @@ class DatabasePart(RestorablePart):
         plan = self._compared(backup, released)
         if plan.written:
             tables = first([item.path for item in plan.written], 10)
-            _note(f"clients have written to these tables since the restore: {tables}")
+            emit_note(f"clients have written to these tables since the restore: {tables}")
         return plan.differences
 
     def _compared(self, backup: Backup, released: Collection[SqlItem]) -> DatabasePlan:
@@ -162,7 +162,8 @@ class DatabasePart(RestorablePart):
             clients = [client for client in connections(console) if client.database in databases or client.changed_rows]
             if origins := {(client.user, client.address) for client in clients} - self._named:
                 self._named |= origins
-                _note(f"clients of MySQL that may write to the tables to restore: {self._names.of(clients)}")
+                text = f"clients of MySQL that may write to the tables to restore: {self._names.of(clients)}"
+                emit_note(Note.warning(text, at_once=self.hosts.mode is Mode.APPLY))  # before the gate
             if self.hosts.mode is not Mode.APPLY:
                 return look_for_locks(console, plan.held, self._names)
             try:
@@ -229,11 +230,13 @@ class DatabasePart(RestorablePart):
                     raise self._blocked(console, restore.plan.held) from error
             if held.plan.switches:
                 if changed := held.outdated(self._saved(backup), self._reader):
-                    _note(f"clients have changed {first(list(map(str, changed)), 10)} since the comparison")
+                    emit_note(
+                        Note.detail(f"clients have changed {first(list(map(str, changed)), 10)} since the comparison")
+                    )
                     return None
                 self._copy_if_changed(held, clearance)
                 if waiting := [client for client in connections(held.side) if client.waits_for_table]:
-                    _note(f"clients that wait for the switch, and may get an error: {self._names.of(waiting)}")
+                    _warn(f"clients that wait for the switch, and may get an error: {self._names.of(waiting)}")
             return restore.finish(held)
 
     def _copy_if_changed(self, held: HeldTables, clearance: Clearance) -> None:
@@ -265,13 +268,13 @@ class DatabasePart(RestorablePart):
                     if parent not in changed and key.child not in changed:
                         continue
                     if parent not in present:
-                        _note(f"{key.child.path} refers to {parent.path}, which does not exist")
+                        _warn(f"{key.child.path} refers to {parent.path}, which does not exist")
                     elif key.child in self._reader.fatal or parent in self._reader.fatal:
-                        _note(
+                        _warn(
                             f"rows of {key.child.path} without a parent are not counted: reading them ends the server"
                         )
                     elif text := _orphans(console, parent, key):
-                        _note(text)
+                        _warn(text)
 
     def _server(self) -> ContainedServer:
         return ContainedServer.of(self.hosts)
@@ -307,5 +310,5 @@ def _accounts(plan: DatabasePlan) -> list[SqlItem]:
     return [SqlItem("account", "", name) for name in (*plan.accounts, *plan.grants)]
 
 
-def _note(text: str) -> None:
-    emit(event="note", text=text)
+def _warn(text: str) -> None:
+    emit_note(Note.warning(text))

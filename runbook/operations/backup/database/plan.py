@@ -9,6 +9,7 @@ from functools import cached_property
 import pandas as pd
 
 from runbook.errors import BackupError
+from runbook.events import Note
 from runbook.operations.backup.database.reading import ItemReader
 from runbook.operations.backup.database.saved import ACCOUNTS, SavedDatabase
 from runbook.operations.backup.database.saving import without_transactions
@@ -261,7 +262,11 @@ class DatabaseComparison:
                 "definitions in other words: those count as different before a restore, and are not compared after it"
             )
         if stale := stale_grants(self._accounts, [*self._saved.items, *self._current]):
-            limits.append(f"grants on what neither the backup nor the server has may be left out: {first(stale, 10)}")
+            limits.append(
+                Note.warning(
+                    f"grants on what neither the backup nor the server has may be left out: {first(stale, 10)}"
+                )
+            )
         return limits + self._saved.limits(list(self._wanted.values()))
 
     def _change(self, state: ItemState) -> str:
@@ -353,29 +358,36 @@ class DatabaseComparison:
             for words, tables in (("is referred to by", referring), ("refers to", referred)):
                 if paths := sorted(table.path for table in tables - self._chosen - self._wanted.keys()):
                     yield (
-                        f"{item.path} {words} {first(paths, 10)}, which this restore leaves out; "
-                        "rows without a parent are counted afterwards"
+                        Note.warning(
+                            f"{item.path} {words} {first(paths, 10)}, which this restore leaves out; "
+                            "rows without a parent are counted afterwards"
+                        )
                     )
 
     def _notes(self, accounts: Accounts, unfinished: Collection[SqlItem]) -> Iterator[str]:
         saved = self._saved
         if self._selection.databases or self._selection.tables:
-            yield "accounts and unselected tables are left as they are"
+            yield Note.detail("accounts and unselected tables are left as they are")
         elif kept := [item.path for item in self._current if item.kind == "database" and item not in saved.items]:
             yield f"databases that are not in the backup are kept: {first(kept, 10)}"
         if saved.catalog.spared:
-            yield f"left as they are, because they could not be saved: {first(saved.catalog.spared, 10)}"
+            yield Note.warning(f"left as they are, because they could not be saved: {first(saved.catalog.spared, 10)}")
         present = (name for name in self._accounts if name in self._existing and name not in accounts)
         if other := [name for name in present if self._has_more(name)]:
             yield (
-                f"these accounts keep further grants, another password or other options than in {ACCOUNTS}: "
-                f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again. Their clients are "
-                "locked out until then, and afterwards if the password has changed; never drop root"
+                Note.warning(
+                    f"these accounts keep further grants, another password or other options than in {ACCOUNTS}: "
+                    f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again. "
+                    "Their clients are locked out until then, and afterwards if the password has changed; "
+                    "never drop root"
+                )
             )
         if unfinished:
             yield (
-                f"another restore has not finished {first(sorted(map(str, unfinished)), 10)}: "
-                f"run it again, or accept their state with DROP DATABASE {UNFINISHED}"
+                Note.warning(
+                    f"another restore has not finished {first(sorted(map(str, unfinished)), 10)}: "
+                    f"run it again, or accept their state with DROP DATABASE {UNFINISHED}"
+                )
             )
         yield from self.limits()
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from runbook.errors import BackupError, StepFailed
+from runbook.events import Note
 from runbook.services.mysql.accounts import Accounts
 from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.dump_contents import DumpContents
@@ -115,7 +116,7 @@ class SavedDatabase:
         if names := _tables_with(states, r"` json\b"):
             limits.append(f"JSON is saved and compared as text, without SQL types such as DATE inside it: {names}")
         if names := _tables_with(states, r" GENERATED ALWAYS "):
-            limits.append(f"generated columns are computed again, and not compared: {names}")
+            limits.append(Note.detail(f"generated columns are computed again, and not compared: {names}"))
         return limits
 
     def _fact(self, table: SqlItem, name: str) -> int:
@@ -178,7 +179,7 @@ class _SavedDump(SavedDatabase):
             "which hides characters that Unicode lacks, and emoji or bytes in defaults"
         ]
         if names := _tables_with(states, r"` float\b"):
-            limits.append(f"it has only six digits of each FLOAT, and a restore rounds them: {names}")
+            limits.append(Note.warning(f"it has only six digits of each FLOAT, and a restore rounds them: {names}"))
         return limits
 
 

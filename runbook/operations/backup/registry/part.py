@@ -118,7 +118,9 @@ class RegistryPart(RestorablePart):
         return RegistryPlan(
             tuple(self._difference(image, state.files) for image in state.drift),
             tuple(self._requests(feasible, restarts)),
-            (f"not compared: the content and the links of the registry's blobs: {unavailable}",) if unavailable else (),
+            (Note.warning(f"not compared: the content and the links of the registry's blobs: {unavailable}"),)
+            if unavailable
+            else (),
             state=state,
             images=feasible,
             restarts=restarts,

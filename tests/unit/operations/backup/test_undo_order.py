@@ -95,6 +95,6 @@ def test_a_run_from_before_the_restored_backup_is_not_undone(
     items = {"table d.x": ItemChange.REPLACED}
     RestoreAttempt("test", "SOURCE", started, {"database": ()}, (copy.id,), items=items).keep(store)
     notes: list[str] = []
-    monkeypatch.setattr(undo, "note", notes.append)
+    monkeypatch.setattr(undo, "emit_note", notes.append)
     undo.Undo(store.root, site, backup, BackupSelection(), ["database"]).name_way_back()
     assert (f"to undo this, restore the backup {copy.id}" in notes) == is_undone

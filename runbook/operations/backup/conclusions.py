@@ -1,0 +1,70 @@
+"""What a backup and a restore end with."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from runbook.operations.backup.part import Difference
+from runbook.records.conclusion import Conclusion
+from runbook.store.manifest import BackupManifest
+from runbook.wording import first, size
+
+NAMED = 10
+"""Maximum number of items in the line of a part."""
+
+
+def part_lines(rows: Sequence[tuple[str, str, str]]) -> list[str]:
+    """Align rows of a symbol, the name of a part, and a text."""
+    width = max((len(name) for _, name, _ in rows), default=0)
+    return [f"{symbol} {name:{width}}  {text}" for symbol, name, text in rows]
+
+
+def not_saved(texts: Iterable[str]) -> list[str]:
+    """Return the warning about what a backup does not cover, if anything."""
+    lines = [f"  - {text}" for text in texts]
+    return ["⚠ Not saved:", *lines] if lines else []
+
+
+def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
+    """Return a line for each part, what was not saved, and the name and size of a backup."""
+    rows = []
+    for name, summary in manifest.parts.items():
+        if name in manifest.shortcomings:
+            rows.append(("⚠", name, f"not whole: {summary['text']}"))
+        else:
+            rows.append(("✓", name, summary["text"]))
+    rows += [("✗", name, "not saved") for name in manifest.failures]
+    if not new_bytes:
+        new = "nothing new"
+    elif new_bytes >= manifest.size or size(new_bytes) == size(manifest.size):
+        new = "all new"
+    else:
+        new = f"{size(new_bytes)} of it new"
+    verdict = f"✓ Backup {manifest.id} is complete: {size(manifest.size)}, {new}."
+    if not manifest.complete:
+        verdict = ""  # the failure names the backup
+    uncovered = [text for text in manifest.uncovered if not text.startswith("the part ")]
+    if parts := [text.removeprefix("the part ") for text in manifest.uncovered if text not in uncovered]:
+        uncovered.insert(0, f"not selected: {', '.join(parts)}")
+    return Conclusion(verdict, [*part_lines(rows), *not_saved(uncovered)], covers_changes=True)
+
+
+def restored_lines(done: Mapping[str, Sequence[Difference]], failed: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return what a restore has done to each part of `failed`, which has the items that still differ."""
+    rows = []
+    for part, left in failed.items():
+        items: dict[str, list[str]] = {}
+        for item in done.get(part, ()):
+            items.setdefault(_verb(item), []).append(item.subject)
+        rows += [("●", part, f"{verb} {first(list(dict.fromkeys(names)), NAMED)}") for verb, names in items.items()]
+        if left:
+            rows.append(("✗", part, f"not restored: {first(left, NAMED)}"))
+        elif not items:
+            rows.append(("✓", part, "already as in the backup"))
+    return part_lines(rows)
+
+
+def _verb(item: Difference) -> str:
+    if item.drops:
+        return "dropped"
+    return "replaced" if item.overwrites else "restored"

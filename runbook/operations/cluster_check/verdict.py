@@ -1,0 +1,36 @@
+"""The sentence on the cluster with which the daily check ends."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable
+
+from runbook.findings import Finding, Severity, by_cause
+from runbook.wording import plural
+
+
+def verdict(site: str, roots: Iterable[Finding], findings: Iterable[Finding], left_out: Collection[str]) -> str:
+    """Return the state of the cluster, and the number of causes by severity.
+
+    roots: those of the `findings` that are trouble now, and no mere risk. left_out: what no section has examined.
+    """
+    counts = Counter(group[0].severity for group in by_cause(findings))
+    trouble = {finding.severity for finding in roots}
+    if Severity.PROBLEM in trouble:
+        state = f"✗ Cluster {site} is unhealthy"
+    elif counts[Severity.PROBLEM]:
+        state = f"✗ Cluster {site} needs attention"
+    elif Severity.WARNING in trouble:
+        state = f"⚠ Cluster {site} is degraded"
+    elif Severity.UNKNOWN in trouble or left_out:
+        state = f"⚠ Cluster {site} was not fully examined"
+    elif counts[Severity.WARNING] or counts[Severity.UNKNOWN]:
+        state = f"⚠ Cluster {site} works"
+    else:
+        state = f"✓ Cluster {site} is healthy"
+    texts = [plural(counts[severity], severity) for severity in (Severity.PROBLEM, Severity.WARNING)]
+    if counts[Severity.UNKNOWN]:
+        texts.append(f"{counts[Severity.UNKNOWN]} not examined")
+    if left_out:
+        texts.append(f"no result for {' and '.join(left_out)}")
+    return f"{state}: {', '.join(texts)}."
