@@ -9,6 +9,9 @@ from runbook.records.conclusion import Conclusion
 from runbook.store.manifest import BackupManifest
 from runbook.wording import first, size
 
+UNSELECTED = "the part "
+"""Precedes the name of a part among what a backup does not cover."""
+ONLY_RPM = "only RPM packages are saved"
 NAMED = 10
 """Maximum number of items in the line of a part."""
 
@@ -43,10 +46,18 @@ def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
     verdict = f"✓ Backup {manifest.id} is complete: {size(manifest.size)}, {new}."
     if not manifest.complete:
         verdict = ""  # the failure names the backup
-    uncovered = [text for text in manifest.uncovered if not text.startswith("the part ")]
-    if parts := [text.removeprefix("the part ") for text in manifest.uncovered if text not in uncovered]:
-        uncovered.insert(0, f"not selected: {', '.join(parts)}")
-    return Conclusion(verdict, [*part_lines(rows), *not_saved(uncovered)], covers_changes=True)
+    return Conclusion(verdict, [*part_lines(rows), *not_saved(_uncovered(manifest))], covers_changes=True)
+
+
+def _uncovered(manifest: BackupManifest) -> list[str]:
+    """Return what a backup does not cover, with one text for all parts, and one for all software without an RPM."""
+    texts = [text for text in manifest.uncovered if not text.startswith(UNSELECTED)]
+    if parts := [text.removeprefix(UNSELECTED) for text in manifest.uncovered if text not in texts]:
+        texts.insert(0, f"not selected: {', '.join(parts)}")
+    others = [text for text in texts if not text.endswith(ONLY_RPM)]
+    if others != texts and (software := manifest.parts.get("software", {}).get("unsavable")):
+        return [f"{', '.join(software)}: {ONLY_RPM}", *others]
+    return texts
 
 
 def restored_lines(done: Mapping[str, Sequence[Difference]], failed: Mapping[str, Sequence[str]]) -> list[str]:

@@ -16,7 +16,7 @@ from runbook.errors import BackupError, ParameterError, RecordError, RunbookErro
 from runbook.events import Note, emit_note
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
-from runbook.operations.backup.conclusions import part_lines, restored_lines
+from runbook.operations.backup.conclusions import restored_lines
 from runbook.operations.backup.data.beside import DataBeside
 from runbook.operations.backup.data.directory import objection_to
 from runbook.operations.backup.database.beside import DatabaseBeside, objection_to_name
@@ -259,14 +259,17 @@ class Restore(Operation):
                 restored, selected = "yes", ", ".join(self._selection.within.get(name, ["all"]))
             rows.append((name, manifest.parts[name].get("text", ""), restored, str(proof), selected))
         frame = pd.DataFrame(rows, columns=["part", "content", "restored", "proof", "selected"])
-        proved = [(name, proof, selected) for name, _, _, proof, selected in rows if name in chosen]
         self._heading = [f"Backup {manifest.id} of {manifest.started:%Y-%m-%d %H:%M} UTC, {self._ages[-1]}"]
         if self.mode is not Mode.APPLY:
-            self._heading += part_lines(
-                [(" ", name, f"selected: {what}; proof: {proof}") for name, proof, what in proved]
-            )
+            self._heading.append(f"  selected: {', '.join(self._selected(kind.name) for kind in self._kinds)}")
+            self._heading += [f"  {name}: {proofs.get(name, 'not proved yet')}" for name in sorted(chosen & provable)]
         Conclusion("", self._heading).record()
         return Table(frame, manifest.id, hidden=("restored",))  # scripts read it; it only means "selected"
+
+    def _selected(self, part: str) -> str:
+        if names := self._selection.within.get(part):
+            return f"{part} ({', '.join(names)})"
+        return part
 
     def _parts(self) -> list[RestorablePart]:
         """Return the parts to restore. Raises BackupError unless all that they need is intact, which is read once."""

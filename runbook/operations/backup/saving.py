@@ -188,7 +188,7 @@ class BackUp(Operation):
                 emit_note(Note.detail(f"not covered: {text}"))
             return self.changes()
         with Store.create(self._root).writer(self.site.name, self._recipients) as writer:
-            writer.uncovered += [f"the part {name}" for name in self._present if name not in self._chosen]
+            writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
             writer.uncovered += self._unsaved_registries()
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
         manifest = backup.manifest

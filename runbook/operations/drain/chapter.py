@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from copy import deepcopy
 from functools import partial
 from itertools import takewhile
@@ -55,7 +55,7 @@ class SlaveOperation(Operation):
     _deadline = DEADLINE  # seconds for each deployment
     _planned: tuple[str, ...] = ()  # outside apply mode: the hosts that an apply would have drained by now
 
-    def _drain(self, site: Site, host: HostParameters) -> None:
+    def _drain(self, site: Site, host: HostParameters) -> DrainPlan:
         """Move the tasks off a slave of `site`, and bring it down. All gates are asked before the first change."""
         hosts = self.on([host])
         with masters_of(site) as masters, part_of_a_change():  # the gates show the whole drain
@@ -67,6 +67,7 @@ class SlaveOperation(Operation):
             self.wait_until(f"{host.name} runs no task", lambda: is_idle(site, masters, host, hosts), self._deadline)
         if self.mode is not Mode.APPLY:
             self._planned = (*self._before(host), host.name)
+        return plan
 
     def _plan(self, site: Site, masters: Masters, host: HostParameters) -> DrainPlan:
         """Return what a drain would do now. Raises CheckFailed if the host's tasks are beyond the leader's reach."""
@@ -283,6 +284,7 @@ class DrainSlaves(SlaveOperation):
         require_systemd(self.on(self.arguments.hosts), "drain")
         roles = tuple(PROGRAMS) if self.arguments.command else ("mesos_slave",)  # a command may reboot the host
         refuse_containers(self.on(self.arguments.hosts), *roles, action="drain the host of", hint=_BY_HAND)
+        plans = []
         # A resumed run does not repeat a command that succeeded.
         pending = [host for host in self.arguments.hosts if not self.stored(host.name)]
         for host in self.arguments.hosts:
@@ -292,24 +294,33 @@ class DrainSlaves(SlaveOperation):
                     for later in pending if host is pending[0] else [host]:
                         self._require(self._dispensable(later))
                         self._require(survive_restart(self.on([later]), later, later.roles))  # the command may reboot
-                self._drain(self.site, host)
+                plans.append(self._drain(self.site, host))
                 if self.arguments.command:
                     self._maintain(host)
             if self.arguments.command and self.mode is Mode.APPLY:
                 with part_of_a_change():  # a plan lists the return together with the command
                     self._return(host)
                 self.wait_until(f"{host.name} is back", partial(takes_part, self.site, host), self._deadline)
-        if self.mode is Mode.APPLY:
-            self._conclusion().record()
+        if self.mode is not Mode.VERIFY:
+            self._conclusion(plans).record()
         return self.changes()
 
-    def _conclusion(self) -> Conclusion:
+    def _conclusion(self, plans: Sequence[DrainPlan]) -> Conclusion:
+        moving = [move for plan in plans for move in plan.moving]
+        interrupted = [move for plan in plans for move in plan.interrupted]
+        if self.mode is Mode.PLAN:  # the gates name the apps
+            return Conclusion(f"The drain would move {plural(len(moving), 'task')}, and interrupt {len(interrupted)}.")
+        lines = [
+            f"{what} {plural(len(moves), 'task')} of {first(sorted({move.app for move in moves}), 10)}"
+            for what, moves in (("✓ Moved", moving), ("⚠ Interrupted", interrupted))
+            if moves
+        ]
         names = [host.name for host in self.arguments.hosts]
         if self.arguments.command:
-            return Conclusion(f"✓ Maintained, and back in service: {first(names, 10)}.")
+            return Conclusion(f"✓ Maintained, and back in service: {first(names, 10)}.", lines)
         command = ["runbook", "operate", "return_slaves", str(self.site.file), "-p", f"hosts={','.join(names)}"]
         verdict = f"✓ Drained: {first(names, 10)}. After the maintenance, run:"
-        return Conclusion(verdict, commands=[f"{shlex.join(command)} --mode apply"])
+        return Conclusion(verdict, lines, [f"{shlex.join(command)} --mode apply"])
 
     def _dispensable(self, host: HostParameters) -> Precondition:
         probe = partial(can_do_without, self.site, host)
