@@ -73,7 +73,7 @@ _RECORD_OPTIONS = (
         help="When the record closes, run COMMAND with its directory and outcome as arguments.  [default: notify of "
         "SITE, else of the settings]",
     ),
-    click.option("-v", "--verbose", is_flag=True, help="Also show the sections and checks that found nothing."),
+    click.option("-v", "--verbose", is_flag=True, help="Show every section, check and note, and whole diffs and logs."),
     click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object, and nothing else."),
 )
 

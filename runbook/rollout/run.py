@@ -141,11 +141,7 @@ class _Rollout:
                 self.request.on_record()
             for note in self.prepared.notes:
                 self.recording.note(note)
-            numbers = {notebook.number for notebook in self.beside}
-            with (
-                progress.shown(self.directory / journal.NAME, self.console, self._describing(), numbers) as listener,
-                self._supervising(listener) as variables,
-            ):
+            with self._showing_progress() as listener, self._supervising(listener) as variables:
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
                 status = self._run_until_stopped(listener, variables)
             _hold_signals()
@@ -156,11 +152,14 @@ class _Rollout:
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
 
-    def _describing(self) -> progress.Describe:
-        if self.request.verbose:
-            return progress.line_of
-        describe = progress.operation_line_of if self.request.operation else progress.brief_line_of
-        return partial(describe, mode=self.request.mode)
+    def _showing_progress(self) -> contextlib.AbstractContextManager[progress.ProgressServer]:
+        return progress.shown(
+            self.directory / journal.NAME,
+            self.console,
+            hosts=[host.name for host in self.prepared.site.hosts],
+            beside={notebook.number for notebook in self.beside},
+            verbose=self.request.verbose,
+        )
 
     def _supervising(self, listener: progress.ProgressServer) -> contextlib.AbstractContextManager[dict[str, str]]:
         """Answer the questions of the kernels: for their terms, for the lock, for facts, and at gates."""

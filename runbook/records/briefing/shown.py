@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -45,10 +45,17 @@ class ShownRecord:
         return shlex.quote(str(file))
 
     def hosts(self, names: Iterable[str]) -> str:
-        """Name these hosts in the order of the parameter file: `node1, node2`, or `all 300 hosts`."""
-        ordered = outcomes.in_order(names, self.history.hosts)
-        if self.verbose or len(ordered) <= NAMED:
-            return ", ".join(ordered)
-        if ordered == self.history.hosts:
-            return f"all {len(ordered):,} hosts"
-        return first(ordered, NAMED - 2)
+        """Name these hosts in the order of the parameter file; unless `verbose`, as `name_hosts` does."""
+        if self.verbose:
+            return ", ".join(outcomes.in_order(names, self.history.hosts))
+        return name_hosts(names, self.history.hosts)
+
+
+def name_hosts(names: Iterable[str], of_site: Sequence[str]) -> str:
+    """Name some hosts of a site in its order: `node1, node2`, `node1, node2, node3 and 9 more`, or `all 300 hosts`."""
+    ordered = outcomes.in_order(names, of_site)
+    if len(ordered) <= NAMED:
+        return ", ".join(ordered)
+    if ordered == list(of_site):
+        return f"all {len(ordered):,} hosts"
+    return first(ordered, NAMED - 2)

@@ -1,0 +1,45 @@
+"""Progress for logs and pipes."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from rich.console import Console
+from rich.text import Text
+
+from runbook.records.journal import Entry
+from runbook.rollout.progress.lines import Describe, InOrder, verbose_lines
+from runbook.wording import clock
+
+QUIET = 15.0
+"""Seconds without a line after which a log shows the progress within a stage."""
+
+
+class PlainProgress:
+    """Prints the lines of the entries of a journal, each with the elapsed time."""
+
+    def __init__(self, console: Console, describe: Describe = verbose_lines, order: InOrder | None = None) -> None:
+        self._console = console
+        self._describe = describe
+        self._order = order or InOrder()
+        self._began = self._printed = time.monotonic()
+        self._has_stages = False
+
+    def entry(self, entry: Entry) -> None:
+        self._order.add(entry, self._print)
+
+    def _print(self, entry: Entry) -> None:
+        for line in self._describe(entry):
+            self._log(line)
+
+    def _log(self, line: Text) -> None:
+        self._printed = time.monotonic()
+        self._console.print(Text(f"{clock(self._printed - self._began)} ") + line, soft_wrap=True)
+
+    def progress(self, event: dict[str, Any]) -> None:
+        """Log the progress of a long stage, such as the dump of a database. Other runs log only their results."""
+        self._has_stages |= bool(event.get("stage"))
+        if self._has_stages and time.monotonic() - self._printed >= QUIET:
+            share = f" ({event['done'] / event['total']:.0%})" if event.get("total") else ""
+            self._log(Text(f"  {event['step']}{share} ...", style="dim"))
