@@ -26,6 +26,7 @@ from runbook.cli.common import (
     json_option,
     names_option,
     point_in_time,
+    print_briefing,
     print_json,
     print_table,
     record_path,
@@ -157,23 +158,30 @@ def _text(value: object) -> str:
 @names_option("--hosts", "--host", help="Only steps on these hosts.")
 @click.option("--changed", is_flag=True, help="Only what was changed, would be changed, or differs.")
 @click.option("--failed", is_flag=True, help="Only what failed.")
+@click.option("-v", "--verbose", is_flag=True, help="List every step, check and gate, and leave nothing out.")
 @json_option
-def show_record(record: Path, hosts: tuple[str, ...], changed: bool, failed: bool, as_json: bool) -> None:
-    """Show what happened in RECORD: sections, steps with their differences, checks, gates.
+def show_record(
+    record: Path, *, hosts: tuple[str, ...], changed: bool, failed: bool, verbose: bool, as_json: bool
+) -> None:
+    """Show what happened in RECORD, as at the end of its run. The options list its steps, checks and gates.
 
     RECORD is a directory, the name of a record in outputs, a unique prefix of that name, or "last".
     """
     from runbook.records import record as records
-    from runbook.records.terminal import Selection, data, lines
+    from runbook.records.terminal import Selection, data, heading, lines
 
     history, selection = records.history_of(record), Selection(hosts or None, changed, failed)
     if as_json:
         print_json(data(history, selection))
         return
     console = SafeConsole(highlight=False, soft_wrap=True)
-    for line in lines(history, selection):
+    is_selective = selection != Selection()
+    for line in lines(history, selection) if verbose or is_selective else heading(history):
         line.plain = line.plain.translate(VISIBLE)
         console.print(line)
+    if not is_selective:
+        console.print()
+        print_briefing(record, history, verbose=verbose)
 
 
 @click.command("diff")

@@ -93,19 +93,19 @@ class Coverage:
     @property
     def selection(self) -> str:
         """The chapters, the range and the hosts in words."""
-        what = f"operation {self.operation}" if self.operation else _named("chapter", self.chapters)
+        what = f"operation {self.operation}" if self.operation else named("chapter", self.chapters)
         bounds = [f"{word} {bound}" for word, bound in (("from", self.first), ("to", self.last)) if bound]
-        hosts = f"only {_named('host', self.hosts)}" if self.hosts else "all hosts"
+        hosts = f"only {named('host', self.hosts)}" if self.hosts else "all hosts"
         if self.read_only and not self.hosts:
-            return f"{' '.join([what, *bounds])}, without the read-only {_named('host', self.read_only)}"
+            return f"{' '.join([what, *bounds])}, without the read-only {named('host', self.read_only)}"
         return ", ".join([" ".join([what, *bounds]), *([hosts] if self.rollout and not self.operation else [])])
 
     def left_out(self) -> list[str]:
         """Return a line for each way in which chapters and sections were left out, and for each reason."""
-        lines = [f"not started: {_named('chapter', self.not_started)}"] if self.not_started else []
+        lines = [f"not started: {named('chapter', self.not_started)}"] if self.not_started else []
         if self.not_run:
-            lines.append(f"not run: {_named('section', self.not_run)}")
-        unexplained = [f"{kind}: {_named('section', numbers)}" for kind, numbers in self.omitted.items()]
+            lines.append(f"not run: {named('section', self.not_run)}")
+        unexplained = [f"{kind}: {named('section', numbers)}" for kind, numbers in self.omitted.items()]
         return [*lines, *(self.explanations or unexplained)]
 
     def lines(self) -> list[str]:
@@ -128,12 +128,13 @@ def _explain(sections: Iterable[SectionHistory]) -> list[str]:
         reason = textwrap.shorten("; ".join(section.reasons) or section.omissions, REASON_WIDTH, placeholder=" …")
         by_reason.setdefault(reason, []).append(section.number)
     groups = list(by_reason.items())
-    lines = [f"{_named('section', numbers)}: {reason}" for reason, numbers in groups[:REASONS]]
+    lines = [f"{named('section', numbers)}: {reason}" for reason, numbers in groups[:REASONS]]
     if others := [number for _, numbers in groups[REASONS:] for number in numbers]:
-        lines.append(f"{_named('section', others)}: each section shows its reason")
+        lines.append(f"{named('section', others)}: each section shows its reason")
     return lines
 
 
-def _named(noun: str, names: Iterable[str]) -> str:
+def named(noun: str, names: Iterable[str]) -> str:
+    """Return `section 1.2`, or `sections 1.2, 1.3`."""
     distinct = list(dict.fromkeys(names))
     return f"{noun}{'s' * (len(distinct) > 1)} {first(distinct, NAMED)}" if distinct else f"no {noun}"

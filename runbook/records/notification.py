@@ -18,7 +18,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from runbook.errors import ParameterError
+from runbook.errors import ParameterError, RecordError
 from runbook.interactive import operator
 from runbook.outcomes import Outcome
 
@@ -31,6 +31,7 @@ MAILTO = "mailto:"
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """The PATH of a unit (systemd.exec(5)). `sendmail` is looked up here too, since many users' PATH lacks it."""
 _ADDRESS = re.compile(r"\w[\w.+=-]*(@\w[\w.-]*)?", re.ASCII)
+_LONGEST_LINE = 998  # bytes, in a mail without an encoding (RFC 5322, 2.1.1)
 _UNEVENTFUL = (Outcome.OK, Outcome.CHANGED, Outcome.WOULD_CHANGE)
 
 
@@ -93,12 +94,29 @@ def _mail(addresses: str, directory: Path, outcome: str) -> bytes:
     summary = json.loads((directory / "record.json").read_bytes())
     lines = [f"{name}: {summary[name]}" for name in ("mode", "operator", "started", "stopped") if summary.get(name)]
     if summary.get("record"):
-        lines.append(f"details: runbook record show {shlex.quote(str(directory))}")
+        lines += ["", *_briefing(directory), ""]
+        lines.append(f"details: runbook record show {shlex.quote(str(directory))} --verbose")
     message = EmailMessage()
     message["To"] = addresses
     message["Subject"] = f"runbook: {summary.get('site')}: {outcome}"
-    message.set_content("\n".join(lines), cte="8bit")
+    body = "\n".join(lines).encode(errors="replace")
+    fits = all(len(line) <= _LONGEST_LINE for line in body.splitlines())
+    message.set_content(body.decode(), cte="8bit" if fits else "quoted-printable")
     return message.as_bytes()
+
+
+def _briefing(directory: Path) -> list[str]:
+    """Return the briefing on a record. One that cannot be read must not keep the alarm from being sent."""
+    from runbook.records import journal, record
+    from runbook.records.briefing.shown import ShownRecord
+    from runbook.records.briefing.whole import briefing
+    from runbook.views.lines import plain
+
+    try:
+        shown = ShownRecord(directory, record.history_of(directory))
+        return plain(briefing(shown), shown.width)
+    except (RecordError, OSError, *journal.MALFORMED) as error:
+        return [f"the record cannot be shown: {error}"]
 
 
 def _scratch() -> str | None:

@@ -1,4 +1,4 @@
-"""A record as text for the terminal, or as JSON: `runbook record show`."""
+"""The sections of a record with all their events, as text or as JSON: `runbook record show --verbose`."""
 
 from __future__ import annotations
 
@@ -93,17 +93,22 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
     }
 
 
-def lines(history: History, selection: Selection = Selection()) -> Iterator[Text]:
-    """Yield the lines that show a record."""
+def heading(history: History) -> Iterator[Text]:
+    """Yield the lines that identify a record."""
     opened = history.opened
     yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome))
     commit = f" with commit {opened['commit'][:12]}" if opened["commit"] else ""
     commit += f" (runbook {opened['version']})" if "version" in opened else ""
     yield Text(f"by {opened['operator']}{commit}, from {history.started} to {history.finished}", "dim")
-    coverage = Coverage.of(history)
-    yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
     if plan := history.inputs.get("plan"):
         yield Text(f"reviewed plan: {plan['record']}")
+
+
+def lines(history: History, selection: Selection = Selection()) -> Iterator[Text]:
+    """Yield the heading of a record, its scope and notes, and the selected events."""
+    yield from heading(history)
+    coverage = Coverage.of(history)
+    yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
     for note in history.notes:
         yield Text(f"note: {note}")
     if history.stopped:

@@ -49,6 +49,7 @@ class CheckOutcome:
         allowed. The check is then reported as not evaluated in every mode.
     applies: False if the claim was not tried because there is nothing to check (`not_applicable`).
     blocks: True if no apply can make the claim hold, so that it fails a plan too.
+    routine: True if no such run tries the claim, so that the terminal need not give the reason.
     """
 
     holds: bool
@@ -60,11 +61,12 @@ class CheckOutcome:
     allowed: bool = True
     applies: bool = True
     blocks: bool = field(default=False, kw_only=True)
+    routine: bool = field(default=False, kw_only=True, compare=False)
 
     @classmethod
-    def not_evaluated(cls, text: str) -> CheckOutcome:
+    def not_evaluated(cls, text: str, *, routine: bool = False) -> CheckOutcome:
         """Return the outcome of a claim that was not tried, such as an active one while `Chapter.may_act` is False."""
-        return cls(False, text, final=True, evaluated=False, allowed=False)
+        return cls(False, text, final=True, evaluated=False, allowed=False, routine=routine)
 
     @classmethod
     def not_applicable(cls, text: str) -> CheckOutcome:
@@ -192,6 +194,7 @@ def check(
         evaluated=outcome.evaluated,
         **({"applies": False} if result.verdict_text == DOES_NOT_APPLY else {}),
         **({"blocks": True} if blocks and mode is Mode.PLAN else {}),
+        **({"routine": True} if outcome.routine else {}),
         evidence=outcome.text,
         hint=outcome.hint,
         seconds=round(result.seconds, 3),

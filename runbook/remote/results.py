@@ -29,6 +29,7 @@ class StepResult:
     """The result of one step on one host. `seconds` is the time from the probe to the result.
 
     `uncertain`: in a plan, only the apply can tell whether the step changes anything.
+    `routine`: every such run skips the step, so the terminal need not give the reason.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     """
 
@@ -39,6 +40,7 @@ class StepResult:
     diff: str = ""
     seconds: float = 0.0
     uncertain: bool = field(default=False, kw_only=True)
+    routine: bool = field(default=False, kw_only=True, compare=False)
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
 
     def row(self) -> dict[str, object]:
@@ -51,6 +53,7 @@ class StepResult:
             "diff": self.diff,
             "seconds": round(self.seconds, 3),
             **({"uncertain": True} if self.uncertain else {}),
+            **({"routine": True} if self.routine else {}),
         }
 
     def record(self) -> Self:

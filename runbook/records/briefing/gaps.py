@@ -1,14 +1,69 @@
-"""What a run has not covered."""
+"""What qualifies an outcome: claims that do not hold yet, and what the run has not covered."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
+from runbook import outcomes
+from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.coverage import Coverage
+from runbook.records.coverage import Coverage, named
+from runbook.records.history import ChapterHistory, SectionHistory, last_runs
+from runbook.records.journal import Entry
+from runbook.remote.engine.targets import NOT_SELECTED
+from runbook.remote.modes import Mode, Verdict
 from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield what qualifies the outcome."""
-    yield from map(Line, Coverage.of(record.history).lines())
+    """Yield the gaps. Routine ones have no reason, and only a `verify` names them: it is relied on as a proof."""
+    history = record.history
+    yield from _unmet_claims(record)
+    coverage = Coverage.of(history)
+    if record.verbose:
+        yield from map(Line, coverage.lines())
+        return
+    unusual = Coverage.of_chapters([_without_routine(chapter) for chapter in history.last_runs], history.options)
+    coverage = replace(coverage, omitted=unusual.omitted, explanations=unusual.explanations)
+    yield from map(Line, coverage.lines())
+    if history.mode is Mode.VERIFY and (numbers := _with_routine_gaps(record)):
+        yield Line(f"not verified: {named('section', numbers)} (--verbose shows why)")
+
+
+def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
+    """Yield the checks that fail in a plan, and do not fail it. Beside a change in their chapter, that is expected."""
+    pending = []
+    for chapter, section in record.sections:
+        for check in section.checks:
+            if outcomes.verdict(check) is not Verdict.FAILS or outcomes.of_event(check, section.mode).is_failure:
+                continue
+            if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
+                pending.append(check["name"])
+            else:
+                yield Line(f"⚠ does not hold ({section.number}): {outcomes.describe(check)}", style="yellow")
+    if pending:
+        yield Line(f"not true before the apply: {'; '.join(dict.fromkeys(pending))}")
+
+
+def _is_routine(event: Entry) -> bool:
+    """Return whether a step or check is left out in every such run, or has nothing to check."""
+    return bool(event.get("routine")) or not event.get("applies", True)
+
+
+def _needs_no_reason(event: Entry) -> bool:
+    """Return whether an omission is routine, or follows from `--hosts`, which the scope names."""
+    return _is_routine(event) or NOT_SELECTED in (event.get("summary"), event.get("evidence"))
+
+
+def _without_routine(chapter: ChapterHistory) -> ChapterHistory:
+    def reduced(section: SectionHistory) -> SectionHistory:
+        steps = [step for step in section.steps if not _needs_no_reason(step)]
+        return replace(section, steps=steps, checks=[check for check in section.checks if not _needs_no_reason(check)])
+
+    return replace(chapter, sections=[reduced(section) for section in last_runs(chapter.counted)])
+
+
+def _with_routine_gaps(record: ShownRecord) -> list[str]:
+    sections = (section for _, section in record.sections)
+    return [section.number for section in sections if any(map(_is_routine, (*section.steps, *section.checks)))]

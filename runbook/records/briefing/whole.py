@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.records.briefing import changes, failures, gaps, gates, notes, operations
+from runbook.records.briefing import approvals, changes, failures, gaps, gates, next_command, notes, operations
 from runbook.records.briefing.shown import ShownRecord
 from runbook.views.lines import Line, paragraphs
 
@@ -15,8 +15,8 @@ def briefing(record: ShownRecord) -> list[Line]:
     lines = paragraphs(
         subject.lines(record),
         gates.lines(record),
-        [*gaps.lines(record), *notes.lines(record)],
+        [*approvals.lines(record), *gaps.lines(record), *notes.lines(record)],
         failures.lines(record),
-        operations.conclusion(record),
+        [*operations.conclusion(record), *next_command.lines(record)],
     )
     return [*lines, Line(f"{history.outcome}: {counts}", literal=True), Line(str(record.directory), literal=True)]

@@ -53,6 +53,13 @@ class RememberedDrill:
     configuration: object
     again: bool = False
 
+    @property
+    def has_passed(self) -> bool:
+        """Whether the drill is not due because it has passed with these parameters."""
+        if self.again or self.hosts.targets.selected is not None:
+            return False
+        return self._note is not None and self._note.passed
+
     def why_not_due(self) -> str:
         """Return why an apply does not run the drill; an empty text if it does."""
         if self.hosts.targets.selected is not None:

@@ -65,6 +65,6 @@ def check_selected(
     return check(name, lambda: probe(selected), mode=hosts.mode, deadline=deadline)
 
 
-def skipped(mode: Mode, host: str, step: str, reason: str) -> ApplyResult:
+def skipped(mode: Mode, host: str, step: str, reason: str, *, routine: bool = False) -> ApplyResult:
     """Record that a step was skipped, and return that as the result of a section."""
-    return ApplyResult(step, mode, (StepResult(host, step, Status.SKIPPED, reason).record(),))
+    return ApplyResult(step, mode, (StepResult(host, step, Status.SKIPPED, reason, routine=routine).record(),))

@@ -121,7 +121,8 @@ class ChapterWithApps(Chapter):
         if not reason and self.mode is not Mode.APPLY:
             reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"
         if reason:
-            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason))
+            routine = self.mode is Mode.VERIFY or drill.has_passed
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason, routine=routine))
         try:
             return drill.conduct(lambda: self.check(claim, probe, deadline))
         except FreshFactsNeeded:  # the section begins again, and needs the app

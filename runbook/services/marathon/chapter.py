@@ -336,11 +336,11 @@ class MarathonChapter(ChapterWithApps):
         if off := why_off(self.site, remembered.again):
             return self.check(claim, lambda: CheckOutcome.not_applicable(off))
         if self.mode is not Mode.VERIFY and (reason := remembered.why_not_due()):
-            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason))
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason, routine=remembered.has_passed))
         if self.mode is Mode.PLAN:
             self._foresee_crash(name)
         if self.mode is not Mode.APPLY:
-            return self._skipped(name, "the drill kills a task and runs in mode apply only")
+            return self._skipped(name, "the drill kills a task and runs in mode apply only", routine=True)
         try:
             drill = self.hosts().approval.agree(self.mode, lambda: self._drill(name), self._crash_requests)
         except GateRefused as refused:
@@ -537,8 +537,8 @@ class MarathonChapter(ChapterWithApps):
         with Marathon.of(self.site) as marathon:
             return HostLosses.of(self.site, registrations, marathon.apps(), marathon.tasks(), silent).outcome()
 
-    def _skipped(self, name: str, reason: str) -> ApplyResult:
-        return skipped(self.mode, DeployedApp.service, f"crash of {app_id(name)}", reason)
+    def _skipped(self, name: str, reason: str, *, routine: bool = False) -> ApplyResult:
+        return skipped(self.mode, DeployedApp.service, f"crash of {app_id(name)}", reason, routine=routine)
 
     def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
         """Return the causes if a section of 4.2 failed. A deployment that fails has explained itself."""

@@ -237,7 +237,7 @@ class MesosMasters(MesosChapter):
             if self.may_act:
                 return syslog.delivered(self.site, hosts.selected())
             text = "the check writes to each log, so it needs mode apply, or verify with --active-checks"
-            return CheckOutcome.not_evaluated(text)
+            return CheckOutcome.not_evaluated(text, routine=True)
 
         return self.check("lines of each daemon reach its file", delivered, deadline=20.0)
 

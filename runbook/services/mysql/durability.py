@@ -90,7 +90,7 @@ class DurabilityTest:
         if mode is Mode.PLAN and self.hosts.targets.include(host):
             request = self._request(place) if place else self._request_before_deployment()
             self.hosts.approval.foresee(request.name, request.question, request.evidence)
-        skipped(mode, host, STEP, "the test kills the server and runs in mode apply only")
+        skipped(mode, host, STEP, "the test kills the server and runs in mode apply only", routine=True)
 
     def approved_place(self) -> Placement:
         """Return the server's place, once the kill there is approved. Raises GateRefused and CheckFailed."""

@@ -25,9 +25,7 @@ from runbook.cli.common import NOTEBOOK_OPTIONS
 from runbook.errors import ParameterError
 from runbook.findings import Finding, Findings
 from runbook.records import results
-from runbook.remote.modes import Mode
 from runbook.rollout.notebooks import Notebook, operations_in
-from runbook.rollout.progress import brief_line_of, line_of
 from runbook.site.arguments import OperationArguments, validated
 from runbook.views.headroom import Gauge, Headroom
 from runbook.views.tables import Table
@@ -281,30 +279,6 @@ def test_table_of_steps_is_no_result() -> None:
 
 
 # progress
-
-STEP = {"event": "step", "host": "node1", "step": "file"}
-CHECK = {"event": "check", "name": "quorum", "evidence": "2 of 3"}
-SECTION = {"event": "section_finished", "section": "1.1", "title": "Start", "seconds": 1.0}
-
-
-@pytest.mark.parametrize(
-    ("entry", "mode", "shown"),
-    [
-        ({**STEP, "status": "changed"}, Mode.APPLY, True),
-        ({**STEP, "status": "kept"}, Mode.APPLY, True),
-        ({**STEP, "status": "unreachable"}, Mode.VERIFY, True),
-        ({**STEP, "status": "would change"}, Mode.PLAN, False),
-        ({**CHECK, "holds": False}, Mode.PLAN, True),
-        ({**CHECK, "holds": True}, Mode.VERIFY, False),
-        ({**SECTION, "outcome": "failed", "error": "no quorum"}, Mode.APPLY, True),
-        ({**SECTION, "outcome": "ok"}, Mode.VERIFY, False),
-        ({"event": "note", "text": "no lock"}, Mode.APPLY, True),
-    ],
-)
-def test_brief_progress_has_changes_and_problems(entry: dict[str, Any], mode: Mode, shown: bool) -> None:
-    assert line_of(entry) is not None
-    assert brief_line_of(entry, mode) == (line_of(entry) if shown else None)
-
 
 # completion
 

@@ -15,6 +15,7 @@ from runbook.records import journal
 from runbook.records.journal import Entry, Journal
 from runbook.rollout import progress
 from runbook.rollout.progress import Board, Channel, PlainProgress, ProgressServer
+from runbook.rollout.progress.lines import BriefLines, line_of
 
 STARTED = {"event": "chapter_started", "chapter": "01", "section": None, "title": "ZooKeeper", "mode": "apply"}
 FINISHED = {**STARTED, "event": "chapter_finished", "outcome": "changed", "seconds": 1.0}
@@ -167,7 +168,7 @@ def test_log_has_a_line_for_each_result() -> None:
     ],
 )
 def test_a_line_names_its_subject_and_what_was_left_out(entry: Entry, line: str) -> None:
-    assert str(progress.line_of(entry)).strip() == line
+    assert str(line_of(entry)).strip() == line
 
 
 def text(board: Board) -> str:
@@ -185,7 +186,7 @@ def test_board_shows_chapters_the_section_and_current_steps() -> None:
     board.entry(SECTION)
     board.progress(UPLOAD)
     shown = text(board)
-    for part in ("01  ZooKeeper  00:00", "1.2 Start", "node1  upload image.tar"):
+    for part in ("01 ZooKeeper  00:00", "1.2 Start", "node1  upload image.tar"):
         assert part in shown
     board.entry({**STEP, "status": "changed"})
     assert "upload" not in text(board)
@@ -206,14 +207,56 @@ def test_terminal_gets_a_board_and_a_pipe_gets_lines(path: Path, terminal: bool)
     assert "ZooKeeper" in output.getvalue()
 
 
-def test_a_log_shows_stages_and_the_progress_of_a_long_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_log_shows_the_progress_of_a_long_stage(monkeypatch: pytest.MonkeyPatch) -> None:
     output = io.StringIO()
     log = PlainProgress(Console(file=output, width=200))
     log.progress({"host": "", "step": "save database", "stage": True})
     log.progress({"host": "node1", "step": "read", "done": 1, "total": 4})
-    monkeypatch.setattr("runbook.rollout.progress.QUIET", 0)
+    monkeypatch.setattr("runbook.rollout.progress.log.QUIET", 0)
     log.progress({"host": "node1", "step": "read", "done": 2, "total": 4})
-    assert [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()] == [
-        "save database ...",
-        "read (50%) ...",
+    assert [line.split(maxsplit=1)[1] for line in output.getvalue().splitlines()] == ["read (50%) ..."]
+
+
+def test_a_brief_log_has_a_line_for_a_chapter_and_for_a_change_on_any_number_of_hosts():
+    hosts = [f"node{number}" for number in range(300)]
+    entries = [
+        STARTED,
+        SECTION,
+        {"event": "note", "text": "for the end"},
+        {"event": "note", "text": "waiting for bob", "at_once": True},
+        *({**STEP, "host": host, "status": "changed", "summary": "restart"} for host in hosts),
+        {**STEP, "step": "file a", "status": "failed", "summary": "for the end"},
+        UNEVALUATED,
+        {**FINISHED, "outcome": "died", "reason": "for the end"},
     ]
+    describe = BriefLines(hosts)
+    assert [line.plain for entry in entries for line in describe(entry)] == [
+        "note: waiting for bob",
+        "  changed: all 300 hosts: service zookeeper: restart",
+        "chapter 01 ZooKeeper: died",
+    ]
+
+
+def test_a_long_section_logs_its_changes_before_it_ends(monkeypatch):
+    monkeypatch.setattr("runbook.rollout.progress.lines.HELD", 0)
+    (line,) = BriefLines(["node1"])({**STEP, "status": "changed"})
+    assert line.plain == "  changed: node1: service zookeeper"
+
+
+def test_the_board_fits_a_screen_with_300_hosts():
+    board = Board(Console(file=io.StringIO(), width=80))
+    for number in range(300):
+        board.progress({**UPLOAD, "host": f"node{number}", "step": "read [/etc]"})
+    *rows, last = text(board).splitlines()
+    assert (len(rows), last.strip()) == (8, "and 292 more hosts")
+
+
+def test_the_board_erases_itself(path):
+    output = io.StringIO()
+    console = Console(file=output, force_terminal=True, width=100, _environ={"TERM": "xterm"})
+    with progress.shown(path, console, verbose=False), Journal(path) as file:
+        for entry in (STARTED, {**STEP, "status": "changed"}, FINISHED):
+            file.append(entry)
+    up_and_erase = "\x1b[1A\x1b[2K"
+    assert output.getvalue().endswith(up_and_erase)
+    assert "service zookeeper" not in output.getvalue()

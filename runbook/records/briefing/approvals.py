@@ -1,0 +1,29 @@
+"""Who approved which gates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.journal import Entry
+from runbook.views.lines import Line
+
+
+def lines(record: ShownRecord) -> Iterator[Line]:
+    """Yield a line for each way in which gates were approved."""
+    by_approval: dict[str, dict[str, None]] = {}
+    for section in record.history.sections:
+        for gate in section.gates:
+            if gate["answer"] == "approved":
+                by_approval.setdefault(_approval(gate), {})[gate["name"]] = None
+    for approval, names in by_approval.items():
+        yield Line(f"{', '.join(names)}: approved by {approval}")
+
+
+def _approval(gate: Entry) -> str:
+    text = " and ".join(filter(None, [gate["by"], gate.get("second")]))
+    if gate.get("how"):
+        text += f" ({gate['how']})"
+    if gate.get("reason"):
+        text += f": {gate['reason']}"
+    return text

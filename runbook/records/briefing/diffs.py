@@ -1,0 +1,34 @@
+"""A recorded diff as the few rows that differ."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from runbook.records.grouping import diff_lines
+from runbook.views.lines import Line
+from runbook.wording import plural
+
+LONGEST = 24
+"""Maximum number of rows of a diff that only adds, as that of a new file. One that removes anything is never cut."""
+_STYLES = {"+": "green", "-": "red", "@": "cyan"}
+_REPLACED_VALUE = re.compile(r"^-([^:\n]+): (.*)\n\+\1: (.*)$", re.MULTILINE)
+"""The two rows in which `runbook.remote.diff.before_after` replaces a named value."""
+
+
+def changed_rows(diff: str) -> list[str]:
+    """Return a diff without its head and its context. A named value that is replaced takes one row."""
+    if not diff.startswith("--- "):
+        return _REPLACED_VALUE.sub(r"\1: \2 → \3", diff).splitlines()
+    return [row for kind, row in diff_lines(diff) if kind not in ("head", "hunk") and not row.startswith(" ")]
+
+
+def lines(rows: Sequence[str], depth: int, *, whole: bool) -> Iterator[Line]:
+    """Yield the rows of a diff in colour."""
+    shown = rows
+    if not whole and all(row.startswith("+") for row in rows):
+        shown = rows[:LONGEST]
+    for row in shown:
+        yield Line(row, depth, _STYLES.get(row[:1], ""), literal=True)
+    if more := len(rows) - len(shown):
+        yield Line(f"and {plural(more, 'more line')}, which --verbose shows", depth, "dim")

@@ -1,0 +1,29 @@
+"""The command that follows a plan, or a verify that found drift."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+
+from runbook.outcomes import Outcome
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.history import expected_gates
+from runbook.remote.modes import Mode
+from runbook.views.lines import Line
+
+_SCOPE = ("chapters", "from", "to", "hosts")
+
+
+def lines(record: ShownRecord) -> Iterator[Line]:
+    """Yield the command, if there is one. A chapter that was opened by hand has none."""
+    history = record.history
+    if not history.options or not history.closed or history.outcome.is_failure:
+        return
+    has_work = any(section.worst is Outcome.WOULD_CHANGE for _, section in record.sections)
+    if history.mode is Mode.PLAN and (has_work or expected_gates(history.sections)):
+        command = f"operate {history.operation} --mode apply" if history.operation else "apply"
+        yield Line(f"To apply this plan: runbook {command} --plan {record.argument}", style="bold", literal=True)
+    elif history.mode is Mode.VERIFY and history.outcome is Outcome.DRIFT and not history.operation:
+        scope = [f"--{name} {shlex.quote(history.options[name])}" for name in _SCOPE if history.options.get(name)]
+        command = " ".join(["runbook plan", record.site_argument, *scope])
+        yield Line(f"To plan the repair: {command}", style="bold", literal=True)
