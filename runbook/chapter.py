@@ -27,6 +27,7 @@ from IPython.display import clear_output, display
 from runbook import events, exit_handlers, outcomes, output
 from runbook._released import OpensParameterFile, released_members
 from runbook.errors import (
+    RERUN,
     ApplyFailed,
     ChapterFailed,
     CheckFailed,
@@ -44,6 +45,7 @@ from runbook.names import unknown
 from runbook.outcomes import Outcome
 from runbook.paths import from_notebook, upwards
 from runbook.records import record
+from runbook.records.failure_parts import failure_parts
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.process import ProcessIdentity
 from runbook.records.summary import Summary
@@ -77,7 +79,6 @@ if TYPE_CHECKING:
 
 RENEWAL = 30.0
 """Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
-RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
 REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
 
 
@@ -398,7 +399,7 @@ class Chapter(metaclass=OpensParameterFile):
         began = time.monotonic()
         events.emit(event="section_started", title=title, call=call)
 
-        def end(outcome: Outcome | None = None) -> None:
+        def end(outcome: Outcome | None = None, **more: object) -> None:
             section.seconds = time.monotonic() - began
             section.outcome = outcomes.worst((section.worst, outcome or section.worst))
             omissions = {"omissions": section.omissions} if section.omissions else {}
@@ -410,6 +411,7 @@ class Chapter(metaclass=OpensParameterFile):
                 drift=section.drift,
                 seconds=round(section.seconds, 3),
                 **omissions,
+                **more,
                 **_time_of_readings(),
             )
             self._running = None
@@ -425,7 +427,7 @@ class Chapter(metaclass=OpensParameterFile):
             end(Outcome.DRIFT)
         except Exception as error:
             section.error = str(error) or type(error).__name__
-            end(Outcome.FAILED)
+            end(Outcome.FAILED, failure=failure_parts(error, self.site, self._sections))
             if self.mode is Mode.APPLY or isinstance(error, RecordError | ChapterMisused):
                 if self.ends_with_error and is_batch():  # its kernel has only seconds until it is killed
                     self._abandon()

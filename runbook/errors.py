@@ -9,14 +9,36 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from runbook._released import released_argument, released_members, released_names
 
 released_names(__name__)
 _accepts_remedy = released_argument("remedy", "hint")
+
+
+RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
+RUN_AGAIN = "fix the errors above, then run again; completed steps are skipped"
+HINT = "\n  hint: "
+"""Separates the message of an error from its hint."""
+
+
+@dataclass(frozen=True)
+class ErrorParts:
+    """What the message of an error consists of, so that a briefing can state each part once.
+
+    recorded: the passages of the message that the record has elsewhere: as steps, checks, a gate, or the parts below.
+    state: pairs of a host and what became of it. logs: pairs of a host and what its daemon logged before it failed.
+    gate: the name of the refused gate. diagnosis: the findings at the end of the message.
+    """
+
+    recorded: tuple[str, ...] = ()
+    state: tuple[tuple[str, str], ...] = ()
+    logs: tuple[tuple[str, str], ...] = ()
+    gate: str = ""
+    diagnosis: object = None
 
 
 @released_members
@@ -26,6 +48,8 @@ class RunbookError(Exception):
     `message` states what is wrong and where, the optional `hint` what to do about it. `str()` returns both.
     """
 
+    parts = ErrorParts()
+
     @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message, hint)
@@ -33,7 +57,12 @@ class RunbookError(Exception):
         self.hint = hint
 
     def __str__(self) -> str:
-        return f"{self.message}\n  hint: {self.hint}" if self.hint else self.message
+        return f"{self.message}{HINT}{self.hint}" if self.hint else self.message
+
+    def with_parts(self, *recorded: str, **parts: Any) -> Self:
+        """Add to `parts`, and return the error."""
+        self.parts = replace(self.parts, recorded=(*self.parts.recorded, *recorded), **parts)
+        return self
 
     def _render_traceback_(self) -> list[str]:
         """Return what IPython shows instead of a traceback: the result that the error carries, then the message."""
@@ -67,7 +96,9 @@ class ResultError(RunbookError):
     def explained(self, diagnosis: object, hint: str | None = None) -> Self:
         """Return the same error with the text of a diagnosis below its message, and another hint if one is given."""
         hint = None if self.keeps_hint else hint
-        return type(self)(f"{self.message}\n{diagnosis}", hint or self.hint, result=self.result)
+        error = type(self)(f"{self.message}\n{diagnosis}", hint or self.hint, result=self.result)
+        error.parts = replace(self.parts, diagnosis=diagnosis)
+        return error
 
 
 # parameters and secrets

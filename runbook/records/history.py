@@ -390,6 +390,7 @@ class History:
                 section = self._section(entry)
                 section.outcome, section.error = Outcome(entry["outcome"]), entry.get("error")
                 section.seconds = entry["seconds"]
+                section.failure = entry.get("failure", {})
                 section.drift = entry.get("drift", section.error if section.outcome is Outcome.DRIFT else None)
 
     def _begin_attempt(self, number: int, entry: Entry) -> None:

@@ -18,7 +18,7 @@ class SectionHistory:
 
     `drift` is the message of the DriftFound error that ended the section, if any. `attempt` counts from 1.
     `call` identifies the method and its arguments, since format 4: sections may share a number and a title.
-    `expected` has the gates that a plan foresees.
+    `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
     """
 
     number: str
@@ -35,6 +35,7 @@ class SectionHistory:
     gates: list[Entry] = field(default_factory=list)
     call: str = ""
     expected: list[Entry] = field(default_factory=list)
+    failure: Entry = field(default_factory=dict, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
 
     def add(self, event: Entry) -> None:

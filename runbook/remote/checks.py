@@ -201,7 +201,8 @@ def check(
         table=None if outcome.table is None else text_rows(outcome.table),
     )
     if mode is Mode.APPLY and result.verdict is Verdict.FAILS:
-        raise unmet(name, outcome, result.seconds)
+        error = unmet(name, outcome, result.seconds)
+        raise error.with_parts(error.message)
     return result
 
 

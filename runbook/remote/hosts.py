@@ -15,7 +15,7 @@ from typing import Self, TypeVar
 
 from runbook._released import released_members, released_names
 from runbook.concurrency import run_concurrently
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
+from runbook.errors import RUN_AGAIN, ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.facts.as_found import AsFound
@@ -528,14 +528,15 @@ def _concluded(
     error: ApplyFailed | GateRefused | CheckFailed | None = stopped
     if result.failed:
         count = len({failed.host for failed in result.having(*BAD)})
-        more = f"\n{stopped.message}" if stopped else ""
-        error = ApplyFailed(
-            f"{name or 'steps'}: {count} of {len(runs)} hosts failed\n{result.problems()}{more}",
-            "fix the errors above, then run again; completed steps are skipped",
-        )
+        problems = f"{name or 'steps'}: {count} of {len(runs)} hosts failed\n{result.problems()}"
+        error = ApplyFailed(problems, RUN_AGAIN).with_parts(problems)
+        if stopped:
+            error.message += f"\n{stopped.message}"
+            error.with_parts(*stopped.parts.recorded, gate=stopped.parts.gate)
     if rollback.lines:
         error = error or ApplyFailed(f"{name or 'steps'}: a restart by an earlier attempt has failed")
         error.message = "\n".join([error.message, *rollback.lines])
+        error.with_parts("\n".join(rollback.lines), state=tuple(rollback.state), logs=tuple(rollback.logs))
         if rollback.hint:
             error.hint, error.keeps_hint = rollback.hint, True
     if error is None:

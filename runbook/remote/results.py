@@ -31,6 +31,7 @@ class StepResult:
     `uncertain`: in a plan, only the apply can tell whether the step changes anything.
     `routine`: every such run skips the step, so the terminal need not give the reason.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
+    `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
     """
 
     host: str
@@ -42,6 +43,8 @@ class StepResult:
     uncertain: bool = field(default=False, kw_only=True)
     routine: bool = field(default=False, kw_only=True, compare=False)
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+    output: str = field(default="", kw_only=True, repr=False, compare=False)
+    attempted: str = field(default="", kw_only=True, repr=False, compare=False)
 
     def row(self) -> dict[str, object]:
         """Return the result as the journal stores it."""
@@ -59,7 +62,10 @@ class StepResult:
     def record(self) -> Self:
         """Write the result to the journal, with secrets masked, and return it as it was written."""
         masked = replace(self, summary=mask_message(self.summary), diff=masked_diff(self.diff))
-        emit(event="step", **masked.row(), **({"files": self.files} if self.files else {}))
+        if self.output:
+            masked = replace(masked, output=mask_message(self.output), attempted=masked_diff(self.attempted))
+        optional = {"files": self.files, "output": masked.output, "attempted": masked.attempted}
+        emit(event="step", **masked.row(), **{name: value for name, value in optional.items() if value})
         return masked
 
 

@@ -274,6 +274,8 @@ class _Rollout:
             chapter.outcome = Outcome.DIED
         if chapter.outcome is Outcome.DIED:
             chapter.reason = stopped or "the notebook ended without the cell that finishes the chapter"
+            if chapter.sections and chapter.sections[-1].outcome is Outcome.DIED:
+                chapter.reason = f"section {chapter.sections[-1].number}: {chapter.reason}"
         self._record(
             event="chapter_finished",
             chapter=chapter.number,

@@ -15,6 +15,7 @@ from runbook._released.site import AppsByKey, SiteApprovals
 from runbook.errors import ParameterError, Problem, SecretError
 from runbook.secrets import SecretReference
 from runbook.site import files, mysql_additions, mysql_definition, overrides, rules
+from runbook.site.app_files import Declaration
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
 from runbook.site.effects import unknown_in_apps, without_effect
 from runbook.site.errors import did_you_mean, record_errors
@@ -156,6 +157,16 @@ class Site(overrides.OverridableSite):
     def file(self) -> Path:
         """The parameter file."""
         return self._file.path
+
+    @property
+    def source(self) -> ParameterFile:
+        """The content of the parameter file, with the line of each value."""
+        return self._file
+
+    @property
+    def app_declarations(self) -> Iterable[Declaration]:
+        """The apps, each with the place where it is written."""
+        return self._apps.declarations.values()
 
     def problem(self, field: Location | str, message: str, hint: str) -> Problem:
         """Return a problem with a field of the parameter file, at its line."""

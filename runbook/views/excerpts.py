@@ -1,18 +1,37 @@
-"""Excerpts of logs in notebooks: collapsed, with the relevant lines first."""
+"""Excerpts of logs: the line that shows why a program failed, and collapsed logs for notebooks."""
 
 from __future__ import annotations
 
 import html
 import re
+from collections.abc import Iterable
 
 SHORT = 3
 """Maximum number of lines that are shown without a click."""
 _RELEVANT = re.compile(
     r"^[EF]\d{4} "  # glog, as Mesos writes errors and fatal errors
     r"|\b(ERROR|FATAL|CRITICAL|SEVERE|Exception|Traceback|Caused by)\b"
-    r"|\b(error|failed|failure|refused|denied|cannot|unable to|out of memory|killed)\b",
+    r"|\w(Exception|Error)\b"
+    r"|\b(?i:error|fatal|failed|failure|refused|denied|cannot|unable to|out of memory|killed)\b",
 )
 _WARNING = re.compile(r"^W\d{4} |\bWARN(ING)?\b|\bwarning\b", re.IGNORECASE)
+_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info")
+"""Stack frames, usage, and lines of the level INFO."""
+_OF_SYSTEMD = re.compile(r"^Job for |^See \"systemctl |^\S \S+\.service\b| systemd\[1\]: ")
+_SYSLOG_PREFIX = re.compile(r"^\w{3} [ \d]\d \d\d:\d\d:\d\d \S+ [^\s:]+: ?")
+
+
+def notable(lines: Iterable[str]) -> list[str]:
+    """Return each line of a log once, except for those that every run has."""
+    return [line for line in dict.fromkeys(lines) if not _ROUTINE.search(line)]
+
+
+def evidence(log: str) -> str:
+    """Return the line that best shows why a program failed: its own last error, or else what systemd has reported."""
+    lines = [line for line in log.splitlines() if line.strip()]
+    own = notable(_SYSLOG_PREFIX.sub("", line) for line in lines if not _OF_SYSTEMD.search(line))
+    exits = [line for line in lines if "code=" in line and "status=0" not in line]
+    return _SYSLOG_PREFIX.sub("", "".join(relevant(own or exits or lines, 1))).strip()
 
 
 def relevant(lines: list[str], most: int = SHORT) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -19,13 +18,12 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Status
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
+from runbook.views.excerpts import notable
 from runbook.wording import first
 
 _MOMENTARY = 5.0
 """Seconds for which the check of a daemon that is well may fail, as during an election."""
 _SHOWN_LINES = 5
-_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info")
-"""Stack frames, usage, and lines of the level INFO."""
 
 
 @dataclass
@@ -101,15 +99,16 @@ class CallRestarts:
                 raise
             except RunbookError as error:
                 if any(restart.is_revocable for restart in self.open_on(run)):
-                    report.lines.append(f"{run.host}: it is unknown whether its daemon came back: {error.message}")
-                    report.hint = "when the host answers, `--resume RECORD` completes the restart or rolls it back"
+                    report.add_state(run.host, f"it is unknown whether its daemon came back: {error.message}")
+                    report.hint = "when the host answers, `runbook apply --resume RECORD` confirms or rolls it back"
                 continue
             if failed:
                 self._take_back(run, failed, report)
-        report.lines = report.lines or self._left_waiting()
+        if not report.lines:
+            self._report_waiting(report)
         return report
 
-    def _left_waiting(self) -> list[str]:
+    def _report_waiting(self, report: RollbackReport) -> None:
         """Name the new files of the daemons whose restart was refused. They stay, because no start has failed."""
         hosts: list[str] = []
         paths: set[str] = set()
@@ -119,10 +118,10 @@ class CallRestarts:
             if skipped and (writes := self.undo[run.host].read_by(*daemons)):
                 hosts.append(run.host)
                 paths.update(path for write in writes for path in write.paths)
-        if not hosts:
-            return []
-        files = first(sorted(paths), 6)
-        return [f"{first(hosts, 20)}: not restarted; the next start, also at a boot, reads the untried {files}"]
+        if hosts:
+            text = f"not restarted; the next start, also at a boot, reads the untried {first(sorted(paths), 6)}"
+            report.state += [(host, text) for host in hosts]
+            report.lines.append(f"{first(hosts, 20)}: {text}")
 
     def _failed_on(self, run: HostRun, report: RollbackReport) -> list[OpenRestart]:
         """Return the restarts of a host that have failed, and those whose daemons share a new file with them."""
@@ -136,8 +135,8 @@ class CallRestarts:
             instance = daemon.read_daemon(state).instance
             if self._has_failed(run, restart, instance):
                 failed.append(_as_failed(run, restart, instance))
-                if failed[-1].is_revocable and (lines := _last_words(daemon, state)):
-                    report.lines += [f"{run.host}: {restart.label} logged:", *lines]
+                if failed[-1].is_revocable:
+                    report.add_log(run.host, restart.label, _last_words(daemon, state))
             elif instance == restart.former.instance:  # it was not restarted after all
                 self._close(run, restart)
             elif restart.is_revocable:
@@ -173,7 +172,7 @@ class CallRestarts:
                 continue
             reason = restart.irreversible if restart.former.instance else "it did not run before"
             backup = f"any files that this run replaced, except secret ones, are in {state_path('backup', run.record)}"
-            report.lines.append(f"{run.host}: {restart.label} is not rolled back: {reason}; {backup}")
+            report.add_state(run.host, f"{restart.label} is not rolled back: {reason}; {backup}")
             rollback([restart]).spare_others()
             self._close(run, restart)
         if revocable := [restart for restart in failed if restart.is_revocable]:
@@ -208,10 +207,10 @@ def _unless_exited(run: HostRun, restarts: Sequence[OpenRestart], is_well: Calla
 def _last_words(daemon: Restartable, state: str) -> list[str]:
     """Return the lines of a log that may show why a daemon failed. After the rollback, no diagnosis finds that."""
     try:
-        lines = [line for line in dict.fromkeys(daemon.last_log_lines(state)) if not _ROUTINE.search(line)]
+        lines = notable(daemon.last_log_lines(state))
     except FactUnknown as error:
         lines = [f"(unknown: {error.message})"]
-    return [f"  {mask(line)[:300]}" for line in lines[-_SHOWN_LINES:]]
+    return [mask(line)[:300] for line in lines[-_SHOWN_LINES:]]
 
 
 def _discard_former(run: HostRun, restart: OpenRestart) -> None:

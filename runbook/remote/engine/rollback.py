@@ -35,8 +35,8 @@ HostCheck = Callable[[str], CheckOutcome]
 """Evaluates a claim about the host with a name."""
 
 _CORRECT = "correct the setting, then plan and apply again"
-_RESUME = "complete the rollback: run this again with `--resume RECORD`, or rerun the cell"
-_BY_HAND = "repair the daemon on that host; `runbook status` shows what it lacks"
+_RESUME = "complete the rollback: run `runbook apply --resume RECORD`; in a notebook, rerun the cell"
+_BY_HAND = "repair the daemon on that host; `runbook status SITE` shows what it lacks"
 
 
 @dataclass(frozen=True)
@@ -57,11 +57,27 @@ class DaemonHealth:
 
 @dataclass
 class RollbackReport:
-    """The `lines` about the state of each host, the `results` of the rollback's steps, and what to do next."""
+    """The `lines` about the state of each host, the `results` of the rollback's steps, and what to do next.
+
+    `state` and `logs` have the content of the lines by host (`ErrorParts`).
+    """
 
     lines: list[str] = field(default_factory=list)
     results: list[StepResult] = field(default_factory=list)
     hint: str = ""
+    state: list[tuple[str, str]] = field(default_factory=list)
+    logs: list[tuple[str, str]] = field(default_factory=list)
+
+    def add_state(self, host: str, text: str) -> None:
+        """Report what became of a host."""
+        self.state.append((host, text))
+        self.lines.append(f"{host}: {text}")
+
+    def add_log(self, host: str, label: str, lines: Sequence[str]) -> None:
+        """Report what a daemon has logged that did not come back, which may be nothing."""
+        self.logs.append((host, "\n".join(lines)))
+        if lines:
+            self.lines += [f"{host}: {label} logged:", *(f"  {line}" for line in lines)]
 
 
 @dataclass(frozen=True)
@@ -139,7 +155,7 @@ class Rollback:
         errors = run_concurrently(lambda run: _error_of(partial(self._spare, run)), others, workers=OPENING)
         for run, error in zip(others, errors, strict=True):
             if error is not None:
-                self.report.lines.append(f"{run.host}: may still have the new files: {error.message}")
+                self.report.add_state(run.host, f"may still have the new files: {error.message}")
         return all(error is None or isinstance(error, _DeadEnd) for error in errors)
 
     @property
@@ -157,7 +173,7 @@ class Rollback:
         return DaemonReading("", tuple(path for former in formers for path in former.shared))
 
     def _tell(self, text: str) -> None:
-        self.report.lines.append(f"{self._host}: {text}")
+        self.report.add_state(self._host, text)
 
     def _restore(self) -> None:
         restored = self._put_back(self.run, [restart.former for restart in self.restarts])
@@ -179,7 +195,7 @@ class Rollback:
         if not writes:
             return []
         if cause := next(filter(None, (write.irreversible for write in writes)), ""):
-            self.report.lines.append(f"{run.host}: keeps its new files: {cause}")
+            self.report.add_state(run.host, f"keeps its new files: {cause}")
             return []
         started = {path: daemon.started for daemon in daemons for path in daemon.costly}
         files = [file for write in reversed(writes) for file in write.files]
@@ -187,7 +203,7 @@ class Rollback:
         results = self._apply(run, [FormerFile(file, started.get(file.path, math.inf)) for file in files])
         restored = [file.path for file, result in zip(files, results, strict=True) if result.status is Status.CHANGED]
         if restored:
-            self.report.lines.append(f"{run.host}: changes taken back: {first(sorted(set(restored)), 6)}")
+            self.report.add_state(run.host, f"changes taken back: {first(sorted(set(restored)), 6)}")
         _raise_for(results, BAD, StepFailed)
         _raise_for(results, {Status.KEPT}, _DeadEnd)
         self.undo[run.host] = self.undo[run.host].without(writes)

@@ -51,6 +51,7 @@ class _StepRun:
     state: the output of the last probe. error: why the probe failed, if it did.
     change: what remains to be done. attempted: the change that was sent to the host and may have been made.
     cut_off: whether the output of a script ended before it showed what became of `attempted`.
+    output: what the script of the change printed, if it failed.
     notes: what the result adds to its summary.
     fetching: the facts that the script of the current wave fetches for this step.
     """
@@ -62,6 +63,7 @@ class _StepRun:
     change: Change | None = None
     attempted: Change | None = None
     cut_off: bool = False
+    output: str = ""
     result: StepResult | None = None
     notes: list[str] = field(default_factory=list)
     fetching: PendingFacts | None = None
@@ -552,8 +554,8 @@ class HostRun:
             if failed := next((frame for frame in scripts if frame.status), None):
                 assert run.change is not None
                 self.failed_scripts.add(run.step.label)
-                output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
-                self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {output}"), run)
+                run.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
+                self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {run.output}"), run)
                 return False
             probe = frames.get(f"probe-{run.index}")
             if probe is None or probe.status is None:
@@ -600,6 +602,8 @@ class HostRun:
         result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain)
         if self.mode is Mode.PLAN:
             result = replace(result, files=marks_of_step(run.step, run.state, contents=run.pending is not None))
+        if run.output and run.attempted:
+            result = replace(result, output=run.output, attempted=run.attempted.diff)
         run.result = result.record()
 
     def _end(self, status: Status, error: RunbookError, at: _StepRun | None = None) -> None:

@@ -118,7 +118,7 @@ class Approval:
             answer = replace(answer, approved=second is not None)
         self._record(request, answer, second)
         if not answer.approved:
-            raise self._refusal(request, problem)
+            raise self._refusal(request, problem).with_parts(_not_approved(request), gate=name)
         return answer
 
     def foresee(
@@ -220,7 +220,7 @@ class Approval:
         )
 
     def _refusal(self, request: GateRequest, problem: SigningError | None) -> GateRefused:
-        lines = [f"gate '{request.name}' was not approved: {request.text}"]
+        lines = [_not_approved(request)]
         if problem is not None:
             if not self._is_set_to_two(request.name):
                 lines.append(f"the change also falls under {', '.join(filter(self._is_set_to_two, request.gates))}")
@@ -253,6 +253,10 @@ class Approval:
         for approval in self.approvals:
             if approval.gate == request.name and (why := mismatch(approval, request)):
                 yield f"the approval in the parameters does not count: {why}"
+
+
+def _not_approved(request: GateRequest) -> str:
+    return f"gate '{request.name}' was not approved: {request.text}"
 
 
 def _covered(request: GateRequest) -> dict[str, list[str]]:

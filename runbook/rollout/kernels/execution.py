@@ -55,11 +55,10 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
         super().cell_start(cell, cell_index, **options)
         self._holding = False
 
-    def stopped(self, cell: NotebookNode, index: int, reason: str) -> None:
-        """Record that the notebook stopped in `cell`, and why. `index` is the position of the cell, from 0."""
+    def stopped(self, cell: NotebookNode, reason: str) -> None:
+        """Record that the notebook stopped in `cell`, and why."""
         self.cell_exception(cell)
-        first, _, _ = cell.source.strip().partition("\n")
-        self.nb.metadata.papermill["stopped"] = redact(f"cell {index + 1} ({first}): {reason}")
+        self.nb.metadata.papermill["stopped"] = redact(reason)
 
     def cell_complete(self, cell: NotebookNode, cell_index: int | None = None, **options: Any) -> None:
         """Mask secrets in the outputs of a cell, and record its end."""
@@ -162,24 +161,25 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 # If the display of a result fails, ipykernel replies `NoneType`; only the output has the error.
                 shown = [(item.ename, item.evalue) for item in cell.outputs if item.output_type == "error"]
                 name, value = shown[-1] if shown and error.ename == "NoneType" else (error.ename, error.evalue)
-                reason = f"sys.exit({value})" if name == "SystemExit" else f"{name}: {value}"
-                self.nb_man.stopped(cell, index, reason)
+                code, _, _ = cell.source.strip().partition("\n")  # outside a section, nothing else names the place
+                reason = f"sys.exit({value})" if name == "SystemExit" else f"`{code}`: {name}: {value}"
+                self.nb_man.stopped(cell, reason)
                 break
             except CellTimeoutError as error:
                 reason = f"cell timeout: still running after {self.timeout} s"
                 if "IOPub" in str(error):  # the cell itself ended
                     reason = f"the end of its output did not arrive within {self.iopub_timeout} s"
-                self.nb_man.stopped(cell, index, reason)
+                self.nb_man.stopped(cell, reason)
                 raise
             except DeadKernelError:
                 if self._silent:
                     reason = f"cell timeout: no sign of life for {self._patience} s"
-                    self.nb_man.stopped(cell, index, reason)
+                    self.nb_man.stopped(cell, reason)
                     raise CellTimeoutError(reason) from None
-                self.nb_man.stopped(cell, index, self._end_of_kernel())
+                self.nb_man.stopped(cell, self._end_of_kernel())
                 raise
             except BaseException as error:
-                self.nb_man.stopped(cell, index, str(error) or type(error).__name__)
+                self.nb_man.stopped(cell, str(error) or type(error).__name__)
                 raise
             finally:
                 self._report_cut(cell)

@@ -1,0 +1,58 @@
+"""The field `failure` of the event `section_finished`: the parts of the error that ended the section."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict
+
+from runbook.errors import RunbookError
+from runbook.findings import Findings
+from runbook.records.journal import Entry
+from runbook.records.section_history import SectionHistory
+from runbook.remote.modes import Status
+from runbook.site import Site
+from runbook.site.suspects import suspects
+from runbook.views.excerpts import evidence
+
+
+def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistory]) -> Entry:
+    """Return the parts of the error that ended the last of a chapter's `sections`."""
+    if not isinstance(error, RunbookError):
+        return {"message": f"{type(error).__name__}: {error}".removesuffix(": ")}
+    parts = error.parts
+    passages = list(parts.recorded)
+    findings: list[Entry] = []
+    diagnosis = parts.diagnosis or getattr(error, "result", None)
+    if isinstance(diagnosis, Findings):
+        passages.insert(0, str(diagnosis))
+        findings = [{**asdict(finding), "involves": list(finding.involves)} for finding in diagnosis]
+    optional = {
+        "hint": error.hint,
+        "gate": parts.gate,
+        "state": [{"host": host, "text": text} for host, text in parts.state],
+        "logs": [{"host": host, "text": text} for host, text in parts.logs],
+        "findings": findings,
+        "parameters": _parameters(error, site, sections),
+    }
+    return {"message": _without(error.message, passages), **{name: value for name, value in optional.items() if value}}
+
+
+def _without(message: str, passages: Iterable[str]) -> str:
+    for passage in passages:
+        message = message.replace(passage, "", 1)
+    return "\n".join(filter(None, message.split("\n"))).removesuffix(": ")
+
+
+def _parameters(error: RunbookError, site: Site, sections: Sequence[SectionHistory]) -> list[Entry]:
+    """Return the suspects. One that the error does not mention counts only if a daemon that ran is not back."""
+    failed = [step for step in sections[-1].steps if step["status"] == Status.FAILED]
+    logs = error.parts.logs
+    hosts = {step["host"] for step in failed} | {host for host, _ in logs}
+    apps = {word for step in failed for word in step["step"].split() if word.startswith("/")}
+    changed = [step for section in sections for step in section.steps if step["status"] == Status.CHANGED]
+    steps = [step for step in (*changed, *failed) if step["host"] in hosts]
+    diffs = [step.get("attempted", step["diff"]) for step in steps if not step["step"].startswith("rollback of ")]
+    texts = [evidence(step.get("output", "")) or step["summary"] for step in failed]
+    texts += [evidence(log) for _, log in logs]
+    candidates = suspects(site, hosts | apps, filter(None, diffs), "\n".join(dict.fromkeys(texts)))
+    return [asdict(suspect) for suspect in candidates if suspect.mentioned or logs]

@@ -1,0 +1,125 @@
+"""Find the parameters behind a failure: those that a run has written to a host, and those that the error mentions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+
+from runbook.site.site import Site
+from runbook.site.source import Location, ParameterFile
+
+_OF_SITE = ("zookeeper", "mesos", "marathon", "docker", "mysql", "registry", "registry_web")
+_OF_HOST = ("zookeeper", "master", "slave", "marathon", "docker", "overrides")
+_DECLARED = ("flags", "settings")
+_DISTINCTIVE = 4
+"""A shorter value occurs in an error by chance."""
+
+
+@dataclass(frozen=True)
+class Suspect:
+    """A value of a parameter file. `changed`: the run has written it. `mentioned`: the error has its name or value."""
+
+    file: str
+    line: int
+    field: str
+    changed: bool
+    mentioned: bool
+
+
+def suspects(site: Site, subjects: Collection[str], diffs: Iterable[str], error: str) -> list[Suspect]:
+    """Return the values that `error` mentions, or else all that `diffs` write. `subjects`: failed hosts and apps."""
+    changes = [_Diff.of(diff) for diff in dict.fromkeys(diffs)]
+    candidates = []
+    for value in _values(site, subjects):
+        changed = any(diff.sets(value) for diff in changes)
+        mentioned = (changed or (value.is_declared and not changes)) and value.is_named_in(error)
+        if value.is_distinctive and value.occurs_in(error) and any(diff.adds(value) for diff in changes):
+            changed = mentioned = True
+        if changed or mentioned:
+            place = value.file.problem(value.location, "", "")
+            candidates.append(Suspect(str(place.file), place.line, place.field, changed, mentioned))
+    return [suspect for suspect in candidates if suspect.mentioned] or candidates
+
+
+@dataclass(frozen=True)
+class _Value:
+    file: ParameterFile
+    location: Location
+    text: str
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether it has the name by which its daemon knows it."""
+        return any(part in _DECLARED for part in self.location)
+
+    @property
+    def is_distinctive(self) -> bool:
+        return len(self.text) >= _DISTINCTIVE and self.text.lower() not in ("true", "false")
+
+    def is_named_in(self, text: str) -> bool:
+        """Return whether a text has its name, in any spelling: `tick_time` is also `tickTime`."""
+        name = next(part for part in reversed(self.location) if isinstance(part, str))
+        if not self.is_declared:
+            name = name.rpartition(".")[2]  # the keys of `overrides` are whole fields
+        return _has_word(text, "[-_]?".join(map(re.escape, re.split("[-_]", name))))
+
+    def occurs_in(self, text: str) -> bool:
+        return _has_word(text, re.escape(self.text))
+
+
+@dataclass(frozen=True)
+class _Diff:
+    text: str
+    added: Collection[str]
+    removed: Collection[str]
+
+    @classmethod
+    def of(cls, text: str) -> _Diff:
+        def having(sign: str) -> set[str]:
+            lines = (
+                line for line in text.splitlines() if line.startswith(sign) and not line.startswith(f"{sign * 3} ")
+            )
+            return {line[1:].strip(" ,") for line in lines}  # JSON gains a comma in the line before a new one
+
+        return cls(text, having("+") - having("-"), having("-"))
+
+    def adds(self, value: _Value) -> bool:
+        return any(map(value.occurs_in, self.added)) and not any(map(value.occurs_in, self.removed))
+
+    def sets(self, value: _Value) -> bool:
+        """Return whether a new line has the name and the value. The name of a list or a file stands in another line."""
+        for line in filter(value.occurs_in, self.added):
+            stands_alone = line.strip('"') == value.text
+            if value.is_named_in(line) or (stands_alone and value.is_named_in(self.text)):
+                return True
+        return False
+
+
+def _has_word(text: str, pattern: str) -> bool:
+    return re.search(rf"(?<![a-z0-9])(?<![a-z0-9][-.]){pattern}(?![-.]?\w)", text, re.IGNORECASE) is not None
+
+
+def _values(site: Site, subjects: Collection[str]) -> Iterator[_Value]:
+    """Yield the values that the files have for the daemons, and for these hosts and apps."""
+    file = site.source
+    for name in _OF_SITE:
+        yield from _leaves(file, (name,), file.data.get(name))
+    for position, host in enumerate(file.data.get("hosts", ())):
+        if host["name"] in subjects:
+            for name in _OF_HOST:
+                yield from _leaves(file, ("hosts", position, name), host.get(name))
+    for app in site.app_declarations:
+        if f"/{app.key}" in subjects:
+            yield from _leaves(app.file, app.location, {**app.definition, "id": None})
+
+
+def _leaves(file: ParameterFile, location: Location, data: object) -> Iterator[_Value]:
+    if isinstance(data, dict):
+        for key, item in data.items():
+            yield from _leaves(file, (*location, key), item)
+    elif isinstance(data, list):
+        for position, item in enumerate(data):
+            yield from _leaves(file, (*location, position), item)
+    elif isinstance(data, str | int | float) and location in file.lines:
+        yield _Value(file, location, str(data))
