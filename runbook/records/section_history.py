@@ -19,6 +19,7 @@ class SectionHistory:
     `drift` is the message of the DriftFound error that ended the section, if any. `attempt` counts from 1.
     `call` identifies the method and its arguments, since format 4: sections may share a number and a title.
     `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
+    `begun` has the hosts on which a change was started.
     """
 
     number: str
@@ -36,6 +37,7 @@ class SectionHistory:
     call: str = ""
     expected: list[Entry] = field(default_factory=list)
     failure: Entry = field(default_factory=dict, kw_only=True)
+    begun: set[str] = field(default_factory=set, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
 
     def add(self, event: Entry) -> None:
@@ -51,6 +53,7 @@ class SectionHistory:
             case "gate_expected":
                 self.expected.append(event)
             case "change_started":
+                self.begun.add(event["host"])
                 self._awaited |= dict.fromkeys((event["host"], label) for label in event["steps"])
 
     @property

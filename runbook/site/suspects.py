@@ -33,11 +33,12 @@ def suspects(site: Site, subjects: Collection[str], diffs: Iterable[str], error:
     candidates = []
     for value in _values(site, subjects):
         changed = any(diff.sets(value) for diff in changes)
-        mentioned = (changed or (value.is_declared and not changes)) and value.is_named_in(error)
+        mentioned = changed and value.is_named_in(error)
         if value.is_distinctive and value.occurs_in(error) and any(diff.adds(value) for diff in changes):
             changed = mentioned = True
+        place = value.file.problem(value.location, "", "")
+        mentioned = mentioned or _has_word(error, re.escape(place.field))
         if changed or mentioned:
-            place = value.file.problem(value.location, "", "")
             candidates.append(Suspect(str(place.file), place.line, place.field, changed, mentioned))
     return [suspect for suspect in candidates if suspect.mentioned] or candidates
 

@@ -17,7 +17,7 @@ _RELEVANT = re.compile(
 _WARNING = re.compile(r"^W\d{4} |\bWARN(ING)?\b|\bwarning\b", re.IGNORECASE)
 _ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info")
 """Stack frames, usage, and lines of the level INFO."""
-_OF_SYSTEMD = re.compile(r"^Job for |^See \"systemctl |^\S \S+\.service\b| systemd\[1\]: ")
+_OF_SYSTEMD = re.compile(r'^Job for |^See "systemctl |^\S \S+\.service\b|^TriggeredBy: |^Hint: | systemd\[1\]: ')
 _SYSLOG_PREFIX = re.compile(r"^\w{3} [ \d]\d \d\d:\d\d:\d\d \S+ [^\s:]+: ?")
 
 
@@ -26,9 +26,9 @@ def notable(lines: Iterable[str]) -> list[str]:
     return [line for line in dict.fromkeys(lines) if not _ROUTINE.search(line)]
 
 
-def evidence(log: str) -> str:
+def evidence(*logs: str) -> str:
     """Return the line that best shows why a program failed: its own last error, or else what systemd has reported."""
-    lines = [line for line in log.splitlines() if line.strip()]
+    lines = [line for log in logs for line in log.splitlines() if line.strip()]
     own = notable(_SYSLOG_PREFIX.sub("", line) for line in lines if not _OF_SYSTEMD.search(line))
     exits = [line for line in lines if "code=" in line and "status=0" not in line]
     return _SYSLOG_PREFIX.sub("", "".join(relevant(own or exits or lines, 1))).strip()
@@ -36,10 +36,10 @@ def evidence(log: str) -> str:
 
 def relevant(lines: list[str], most: int = SHORT) -> list[str]:
     """Return the last lines that report an error, else those with a warning, else the last lines: at most `most`."""
-    for pattern in (_RELEVANT, _WARNING):
-        if matching := [line for line in lines if pattern.search(line)]:
-            return matching[-most:]
-    return lines[-most:]
+    errors = [line for line in lines if _RELEVANT.search(line)]
+    warnings = [line for line in lines if _WARNING.search(line)]
+    severe = [line for line in errors if not _WARNING.search(line)]  # many a warning has the word `failed`
+    return (severe or errors or warnings or lines)[-most:]
 
 
 def excerpt_html(text: object) -> str:

@@ -70,9 +70,17 @@ def daemon_support(site: Site, host: HostParameters, facts: HostFacts) -> Daemon
     return support_for(platform)
 
 
+def unchangeable(support: DaemonSupport) -> str:
+    """Return the message for a host whose daemons cannot be changed."""
+    return f"cannot change or restart its daemons: {support.cause}"
+
+
 def leave_out(host: str, support: DaemonSupport) -> str:
     """Return the hint for a host whose daemons cannot be changed."""
-    return f"give {host} `read_only: true`, or name only other hosts with --hosts; there, {support.hint}"
+    return (
+        f"give {host} `read_only: true` in the parameters, so that it is only read and backed up, "
+        f"or name only other hosts with --hosts; there, {support.hint}"
+    )
 
 
 class CallGuards:

@@ -18,7 +18,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Status
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
-from runbook.views.excerpts import notable
+from runbook.views.excerpts import notable, relevant
 from runbook.wording import first
 
 _MOMENTARY = 5.0
@@ -210,7 +210,8 @@ def _last_words(daemon: Restartable, state: str) -> list[str]:
         lines = notable(daemon.last_log_lines(state))
     except FactUnknown as error:
         lines = [f"(unknown: {error.message})"]
-    return [mask(line)[:300] for line in lines[-_SHOWN_LINES:]]
+    shown = {*relevant(lines, 1), *lines[-_SHOWN_LINES:]}
+    return [mask(line)[:300] for line in lines if line in shown]
 
 
 def _discard_former(run: HostRun, restart: OpenRestart) -> None:

@@ -26,7 +26,7 @@ from runbook.remote.checks import Precondition
 from runbook.remote.engine.choices import Choices, of_step, record_choice
 from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
 from runbook.remote.engine.file_marks import marks_of_step
-from runbook.remote.engine.guarding import leave_out
+from runbook.remote.engine.guarding import leave_out, unchangeable
 from runbook.remote.engine.prediction import unknown_until
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.step import ANYTHING, NO_PROBE, Change, ProbedState, Step, host_of, planning_on
@@ -286,7 +286,7 @@ class HostRun:
             return False
         self.unsupported = support.cause
         if self.mode is not Mode.VERIFY:
-            raise StepFailed(f"cannot change or restart its daemons: {support.cause}", leave_out(self.host, support))
+            raise StepFailed(unchangeable(support), leave_out(self.host, support))
         self.skip(f"not evaluated: {support.cause}")
         return True
 

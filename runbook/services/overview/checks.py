@@ -31,7 +31,7 @@ from runbook.facts.listeners import listeners
 from runbook.facts.system import Capacity, LoadableModule, ReaderId, SupportLevel, loopback_names, os_release
 from runbook.facts.units import NO_UNIT, FailedUnits, SystemState
 from runbook.findings import Finding, Severity
-from runbook.remote.engine.guarding import daemon_support, leave_out
+from runbook.remote.engine.guarding import daemon_support, leave_out, unchangeable
 from runbook.remote.probes import ahead
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
@@ -222,7 +222,9 @@ def _systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
     if support.level < SupportLevel.CHANGE:
         evidence = f"{support.cause}: the runbook reads and backs up its daemons, but cannot verify or change them"
         hint = leave_out(report.host.name, support)
-        return Finding(report.host.name, "none", evidence, hint, Severity.UNKNOWN if verifies else Severity.PROBLEM)
+        if verifies:
+            return Finding(report.host.name, "none", evidence, hint, Severity.UNKNOWN)
+        return report.problem("none", unchangeable(support), hint)
     if set(report.host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot:
         return report.ok("not needed")
     reason = str(answer) if isinstance(answer, Unknown) else state or "no systemctl"

@@ -49,12 +49,12 @@ ENDINGS: dict[str, tuple[str, str | None, dict[str, str]]] = {
     ),
     "kernel_is_killed": (
         "died",
-        "cell 6 (import os): kernel killed by signal 9 (SIGKILL)",
+        "kernel killed by signal 9 (SIGKILL)",
         {"chapter.nothing_to_do()": "completed", "os.kill(os.getpid(), 9)": "failed", "chapter.finish()": "not run"},
     ),
     "kernel_ends_after_failure": (
         "died",
-        "cell 6 (import os): kernel ended with exit status 7",
+        "kernel ended with exit status 7",
         {"chapter.fail()": "completed", "os._exit(7)": "failed"},
     ),
     "leaves_by_sys_exit": (
@@ -69,7 +69,7 @@ ENDINGS: dict[str, tuple[str, str | None, dict[str, str]]] = {
     ),
     "raises_outside_a_section": (
         "died",
-        "cell 5 (1 / 0): ZeroDivisionError: division by zero",
+        "`1 / 0`: ZeroDivisionError: division by zero",
         {"1 / 0": "failed", "chapter.finish()": "not run"},
     ),
     "differs": ("drift", None, {"chapter.differ()": "completed", "chapter.finish()": "failed"}),

@@ -1,0 +1,62 @@
+"""The commands with which to go on after a failure."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Sequence
+
+from runbook.records.briefing.failures.failure import Failure
+from runbook.records.briefing.shown import ShownRecord
+from runbook.remote.modes import Mode
+
+_SELECTION = ("chapters", "from", "to", "hosts")
+
+
+def filled(record: ShownRecord, hint: str) -> str:
+    """Return a hint with this record and its parameter file in place of RECORD and SITE."""
+    hint = hint.replace("runbook apply --resume RECORD", _resume(record))
+    return re.sub(r"(?<= )SITE\b", lambda _: record.site_argument, hint)
+
+
+def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
+    """Return the line with the command to run after the hints were followed; empty if the record shows none."""
+    history = record.history
+    if not history.options or any("--resume RECORD" in failure.hint for failure in failures):
+        return ""
+    if history.awaits_rollback:
+        return f"To complete the rollback: {_resume(record)}"
+    if history.operation:  # its hints tell whether it may be repeated
+        return ""
+    if history.mode is not Mode.APPLY:
+        return f"Then: {_again(record, history.mode)}"
+    gates = [failure.gate["name"] for failure in failures if failure.gate]
+    was_rolled_back = history.rolled_back_in == len(history.attempts)
+    if was_rolled_back or any(failure.parameters for failure in failures) or (gates and history.inputs.get("plan")):
+        return f"Then: {_again(record, Mode.PLAN)}"
+    if gates:
+        return f"To approve: {_resume(record)}{_approving(record, gates)}"
+    return f"To continue: {_resume(record)}"
+
+
+def _resume(record: ShownRecord) -> str:
+    operation = record.history.operation
+    command = f"operate {operation}" if operation else "apply"
+    return f"runbook {command} --resume {record.argument}"
+
+
+def _approving(record: ShownRecord, gates: Sequence[str]) -> str:
+    """Return the options that approve these gates, and those that the run had approved by name."""
+    history = record.history
+    options = "".join(f" --approve {gate}" for gate in dict.fromkeys([*history.options.get("approve", ()), *gates]))
+    if history.opened["parameters"].get("require_reason"):
+        options += " --reason TEXT"
+    return options
+
+
+def _again(record: ShownRecord, mode: Mode) -> str:
+    options = record.history.options
+    words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
+    if options.get("active_checks"):
+        words.append("--active-checks")
+    return " ".join([f"runbook {mode}", record.site_argument, *words])

@@ -1,0 +1,47 @@
+"""One cause of a failure, with all that a record has about it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from runbook.records.journal import Entry
+
+
+@dataclass
+class Failure:
+    """A failed step or check, an error, a refused gate, or a finding. `message` is never shortened.
+
+    hosts: where it happened; also a service or an app. places: such as `section 5.2`.
+    steps: the labels of the failed steps. claims: the names of the failed checks.
+    logs: what programs printed on the first of the `hosts`.
+    state: pairs of a host and what became of it. parameters: as `runbook.site.suspects.Suspect`.
+    command: the next command of a finding, with its place.
+    varies: whether the texts of the other hosts differ from these, as in a name or an address.
+    """
+
+    message: str
+    hint: str = ""
+    hosts: list[str] = field(default_factory=list)
+    places: list[str] = field(default_factory=list)
+    steps: list[str] = field(default_factory=list)
+    claims: list[str] = field(default_factory=list)
+    logs: list[str] = field(default_factory=list)
+    state: list[tuple[str, str]] = field(default_factory=list)
+    parameters: list[Entry] = field(default_factory=list)
+    gate: Entry | None = None
+    command: str = ""
+    varies: bool = False
+
+    def absorb(self, other: Failure) -> None:
+        """Add another occurrence of the same cause. The hint of a step is more precise than that of a check."""
+        if other.hint and (not self.hint or (other.steps and not self.steps)):
+            self.hint = other.hint
+        if self.hosts and other.hosts and self.hosts[0] not in other.hosts:
+            self.varies |= (self.message, self.command) != (other.message, other.command)
+            self.varies |= self.hosts[0] in self.hint and self.hint != other.hint
+        self.hosts += other.hosts
+        self.places += other.places
+        self.steps += other.steps
+        self.claims += other.claims
+        self.state += other.state
+        self.parameters += other.parameters

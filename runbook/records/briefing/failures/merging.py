@@ -1,0 +1,40 @@
+"""Keep one failure for each cause, however many hosts and sections it has failed."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+
+from runbook.records.briefing.failures.failure import Failure
+from runbook.views.excerpts import evidence
+
+_TIME = re.compile(r"\d\d:\d\d:\d\d([.,]\d+)?( +\d+ )?")
+"""The time in a line of a log, and the thread that glog puts after it."""
+_NAME = re.compile(r"\w+(?:[-.]\w+)*")
+
+
+def merged(failures: Iterable[Failure], addresses: Mapping[str, str]) -> list[Failure]:
+    """Join the failures that differ only in their place, their time, and the name and address of their host.
+
+    The first of them gives the texts. `addresses` has the address of each host by its name.
+    """
+    causes: list[Failure] = []
+    known: dict[str, Failure] = {}
+    for failure in failures:
+        keys = _keys(failure, addresses)
+        cause = next((known[key] for key in keys if key in known), None)
+        if cause is None or failure.gate:
+            cause = failure
+            causes.append(failure)
+        else:
+            cause.absorb(failure)
+        known.update(dict.fromkeys(keys, cause))
+    return causes
+
+
+def _keys(failure: Failure, addresses: Mapping[str, str]) -> list[str]:
+    """Return the texts by which a cause is recognised: as it is, without its host, and as an error would quote it."""
+    text = _TIME.sub("", failure.message + evidence(*failure.logs))
+    own = {name for host in failure.hosts if host in addresses for name in (host, addresses[host])}
+    anonymous = _NAME.sub(lambda name: "HOST" if name[0] in own else name[0], text)
+    return [text, anonymous, *(f"{host}: {text}" for host in failure.hosts)]

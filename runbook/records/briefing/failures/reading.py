@@ -1,0 +1,232 @@
+"""Find the failures in a record: one for each occurrence."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+
+from runbook import outcomes
+from runbook.errors import HINT, RERUN, RUN_AGAIN
+from runbook.findings import Finding, Severity
+from runbook.outcomes import Outcome
+from runbook.records.briefing.failures.failure import Failure
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.history import NO_END, ChapterHistory, SectionHistory
+from runbook.records.journal import Entry
+from runbook.remote.modes import Mode, Status
+from runbook.views.excerpts import SHORT, evidence
+from runbook.wording import chapter_name
+
+_CELL = re.compile(r"^cell \d+ \(.*?\): ")
+"""How older records begin the reason why a chapter died."""
+
+
+def failures_of(record: ShownRecord) -> Iterator[Failure]:
+    """Yield the failures in the order of the chapters."""
+    history = record.history
+    for chapter in history.last_runs:
+        if chapter.outcome.is_failure:
+            for section in chapter.counted:
+                yield from _of_section(record, chapter, section)
+            yield from _of_ending(chapter, history.stopped)
+    if history.stopped:
+        yield _of_text(history.stopped)
+
+
+def _of_text(text: str) -> Failure:
+    """Read what `str` makes of an error. Several problems, each with its own hint, stay one message."""
+    if text.count(HINT) != 1:
+        return Failure(text)
+    message, _, hint = text.partition(HINT)
+    return Failure(message, _specific(hint))
+
+
+def _specific(hint: str | None) -> str:
+    """Return a hint, unless it only advises another run: the briefing ends with that command."""
+    if hint in (RERUN, RUN_AGAIN):
+        return ""
+    return hint or ""
+
+
+def _place(chapter: ChapterHistory, section: SectionHistory | None = None) -> str:
+    if section is not None and section.number and chapter.number.isdecimal():
+        return f"section {section.number}"
+    if section is not None and section.title:
+        return section.title
+    return chapter_name(chapter.number, chapter.title)
+
+
+def _of_ending(chapter: ChapterHistory, stopped: str | None) -> Iterator[Failure]:
+    """Yield why a chapter was cut short, unless the error of a section states that."""
+    cut = [section for section in chapter.counted if section.outcome is Outcome.DIED]
+    reason = _CELL.sub("", chapter.reason or "")
+    if any(reason == section.error for section in chapter.counted):
+        reason = ""
+    if stopped and reason == NO_END:
+        reason = stopped
+    if cut:
+        reason = reason.removeprefix(f"section {cut[-1].number}: ") or "stopped before its end"
+    if reason:
+        failure = _of_text(reason)
+        failure.places = [_place(chapter, section) for section in cut] or [_place(chapter)]
+        yield failure
+
+
+def _of_section(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Failure]:
+    failures = list(_of_events(section, set(record.history.hosts)))
+    if section.outcome is Outcome.FAILED and (error := _of_error(section, failures)):
+        failures.append(error)
+    if not failures:
+        return []
+    _add_parts(section, failures)
+    failures[-1].state += _unchanged(chapter, section, set(record.history.hosts))
+    for failure in failures:
+        failure.places = [_place(chapter, section)]
+    return _with_findings(record, failures, _findings(record, chapter, section))
+
+
+def _of_events(section: SectionHistory, hosts: Collection[str]) -> Iterator[Failure]:
+    """Yield the failed steps and checks, except those that the state of a host quotes, or an error without parts."""
+    quoting = [item["text"] for item in section.failure.get("state", ())]
+    if section.error and not section.failure:
+        quoting = [section.error]
+    for event in (*section.steps, *section.checks):
+        if outcomes.of_event(event, section.mode) is not Outcome.FAILED:
+            continue
+        text = event.get("summary") or event.get("evidence") or "failed"
+        may_be_quoted = not section.failure or "rollback" in event.get("step", event.get("name", ""))
+        if may_be_quoted and any(text in longer for longer in quoting):
+            continue
+        if event["event"] == "step":
+            yield _of_step(event, text, section)
+        else:
+            yield from _of_check(event, text, hosts)
+
+
+def _of_step(step: Entry, text: str, section: SectionHistory) -> Failure:
+    if section.error and section.failure.get("message"):  # a step of an API raises its own error, with findings
+        text = text.replace(section.error, section.failure["message"])
+    failure = _of_text(text)
+    failure.hosts = [step["host"]]
+    failure.steps = [step["step"]]
+    if log := _log_of(step):
+        failure.message = failure.message.replace(f": {log}", " failed")
+        failure.logs = [log]
+    return failure
+
+
+def _log_of(step: Entry) -> str:
+    """Return what the script of a step has printed, if that is too long for a message."""
+    output: str = step.get("output", "")
+    return output if len(output.splitlines()) > SHORT else ""
+
+
+def _of_check(check: Entry, text: str, hosts: Collection[str]) -> Iterator[Failure]:
+    """Yield a failure for each host if the evidence is a list of `HOST: PROBLEM`, and otherwise one."""
+    hint = check.get("hint") or ""
+    clauses = [clause.partition(": ") for clause in text.split("; ")]
+    if all(host in hosts for host, _, _ in clauses):
+        yield from (Failure(problem, hint, [host], claims=[check["name"]]) for host, _, problem in clauses)
+    else:
+        yield Failure(text, hint, claims=[check["name"]])
+
+
+def _of_error(section: SectionHistory, failures: Sequence[Failure]) -> Failure | None:
+    """Return what the error of a section adds to the `failures` of its steps and checks."""
+    parts = section.failure
+    message = parts.get("message", "")
+    if refused := [gate for gate in section.gates if gate["name"] == parts.get("gate")]:
+        return Failure(f"gate '{parts['gate']}' was not approved\n{message}".strip(), gate=refused[-1])
+    if message and not any(message in failure.message for failure in failures):
+        return Failure(message)
+    if not failures or (section.error and not parts):
+        return _of_text(section.error or "failed")
+    return None
+
+
+def _add_parts(section: SectionHistory, failures: Sequence[Failure]) -> None:
+    """Give each log to the failure on its host, and the other parts of the error to the last failure."""
+    parts, last = section.failure, failures[-1]
+    for log in parts.get("logs", ()):
+        failure = next((failure for failure in failures if log["host"] in failure.hosts), last)
+        failure.hosts = failure.hosts or [log["host"]]
+        failure.logs.append(log["text"])
+    logs = set(filter(None, map(_log_of, section.steps)))
+    for item in parts.get("state", ()):
+        text = item["text"]
+        for log in logs:
+            text = text.replace(log, evidence(log))
+        last.state.append((item["host"], text))
+    last.parameters += parts.get("parameters", ())
+    last.hint = _specific(parts.get("hint")) or last.hint
+
+
+def _unchanged(chapter: ChapterHistory, section: SectionHistory, hosts: set[str]) -> list[tuple[str, str]]:
+    """Return the state of the hosts that an apply has skipped, and on which the chapter has begun no change."""
+    if section.mode is not Mode.APPLY:
+        return []
+    skipped = {step["host"] for step in section.steps if step["status"] == Status.SKIPPED}
+    touched = {item["host"] for item in section.failure.get("state", ())}
+    for run in chapter.sections:
+        touched |= run.begun
+        touched |= {step["host"] for step in run.steps if step["status"] == Status.CHANGED}
+        if not section.failure:  # the oldest records do not show when a change began
+            touched |= {step["host"] for step in run.steps if step["status"] in (Status.FAILED, Status.UNREACHABLE)}
+    return [(host, "not changed by this section") for host in sorted((skipped & hosts) - touched)]
+
+
+def _findings(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Finding]:
+    """Return the diagnosis of a section's error, and the one that a verify makes for the whole chapter."""
+    rows = list(section.failure.get("findings", ()))
+    for result in record.history.results:
+        if (result["chapter"], result["title"]) == (chapter.number, "Causes"):
+            rows += result["rows"]
+    return [Finding(**{**row, "involves": tuple(row.get("involves", ()))}) for row in rows]
+
+
+def _with_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:
+    """Add the findings that concern the failures. A check is named under the findings on the hosts that it blames."""
+    if record.verbose:
+        return [*failures, *(_of_finding(finding, finding.evidence) for finding in findings)]
+    hosts = set(record.history.hosts)
+    problems = [finding for finding in findings if _concerns(finding, failures, hosts)]
+    causes = [_of_finding(finding, finding.evidence.partition("\n")[0]) for finding in problems]
+    for cause in causes:
+        if hosts.intersection(cause.hosts) and _blames_parameter(failures):
+            cause.hint = cause.command = ""  # they would edit the host, which the next apply undoes
+    by_host = {host: cause for cause in reversed(causes) for host in cause.hosts}
+    remaining = []
+    for failure in failures:
+        blamed = hosts & {*failure.hosts, *re.findall(r"(\S+): ", failure.message)}
+        if record.history.mode is Mode.VERIFY and failure.claims and blamed and blamed <= by_host.keys():
+            for host in blamed:
+                by_host[host].absorb(Failure("", places=failure.places, claims=failure.claims))
+        else:
+            remaining.append(failure)
+    return [*remaining, *causes]
+
+
+def _blames_parameter(failures: Sequence[Failure]) -> bool:
+    return any(parameter["mentioned"] for failure in failures for parameter in failure.parameters)
+
+
+def _concerns(finding: Finding, failures: Sequence[Failure], hosts: set[str]) -> bool:
+    """Return whether a finding may explain these failures, and adds to what they state."""
+    if finding.severity != Severity.PROBLEM:
+        return False
+    named = hosts & {finding.subject, *finding.involves}
+    if _blames_parameter(failures):
+        shown = filter(None, (evidence(*failure.logs) for failure in failures))
+        if any(line in finding.evidence for line in shown):
+            return False
+    failed = hosts & {host for failure in failures for host in failure.hosts}
+    is_local = all(failure.steps or failure.logs for failure in failures)  # another check may fail because of any host
+    return not (is_local and failed and named) or bool(failed & named)
+
+
+def _of_finding(finding: Finding, shown: str) -> Failure:
+    message = f"{finding.cause}\n{shown}".strip()
+    if finding.severity != Severity.PROBLEM:
+        message = f"{finding.severity}: {message}"
+    subjects = [finding.subject] if finding.subject else []
+    return Failure(message, finding.hint, subjects, command=finding.next_step)
