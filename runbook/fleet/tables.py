@@ -122,6 +122,8 @@ def _findings(history: FleetHistory, directory: Path) -> Iterator[str]:
     if gates := [(name, gate) for name, result in ended.items() for gate in result.gates]:
         yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
         yield from (f"  {line}" for text in _grouped(gates) for line in text.split("\n"))
+        if failed := [name for name, result in ended.items() if result.is_error]:
+            yield f"This list of gates is incomplete: the plan of {first(failed, NAMED)} failed."
 
 
 def _grouped(texts: Iterable[tuple[str, str]]) -> Iterator[str]:

@@ -8,6 +8,7 @@ from click.testing import CliRunner
 
 from runbook import cli
 from runbook.cli.overview import LISTED
+from runbook.rollout.notebooks import operations_in
 
 ROOT = Path(__file__).parents[3]
 
@@ -26,7 +27,7 @@ def test_it_fits_on_a_screen(columns: int) -> None:
 
 
 def test_it_names_every_command_and_operation() -> None:
-    operations = {path.stem for path in (ROOT / "notebooks/operations").glob("*.ipynb")}
+    operations = {notebook.number for notebook in operations_in(ROOT / "notebooks")}
     assert LISTED - {f"operate {name}" for name in operations} == {*cli.COMMANDS, "lab"}
     assert {name for name in operations if name not in help_text()} == {"export_apps"}  # `runbook export`
 

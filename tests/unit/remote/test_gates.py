@@ -121,7 +121,7 @@ def test_wide_evidence_is_shown_without_loss() -> None:
     with pytest.raises(GateRefused) as refused:
         Approval().ask(NAME, QUESTION, wide)
     lines = refused.value.message.splitlines()[1:-1]
-    assert set(words) <= set("".join(f"{line} " for line in lines).split())
+    assert set(words) <= set(" ".join(lines).replace(";", " ").split())
     assert "".join(lines).count("x") == 200
 
 

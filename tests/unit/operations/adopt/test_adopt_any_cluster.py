@@ -551,7 +551,7 @@ def test_a_host_that_was_not_read_gets_no_value(cluster: Cluster) -> None:
 def test_a_flag_that_waits_for_a_restart_is_reported_and_not_allowed(cluster: Cluster) -> None:
     cluster.hosts["node1"].write("/etc/mesos-slave/isolation", "cgroups/cpu\n", LATER)
     result = cluster.adopt()
-    assert "isolation" not in result.text
+    assert "isolation" not in result.text.partition("# What needed attention")[0]
     waiting = [finding.evidence for finding in result.findings if finding.cause == "a setting is not in force"]
     assert waiting == ["mesos_slave: the next start activates isolation"]
 

@@ -603,7 +603,7 @@ def test_a_slave_is_started_only_if_it_is_known_not_to_be_drained() -> None:
     assert (finding.command, "can end tasks" in finding.hint) == ("systemctl start mesos-slave", True)
     assert why_down(SlaveDaemon, host, {mesos.machines_down: frozenset({"node1"})}) == []
     (finding,) = why_down(SlaveDaemon, host, {mesos.machines_down: NoLeader("no leader")})
-    assert "--mode plan" in finding.command
+    assert "runbook plan" in finding.command
 
 
 @pytest.mark.parametrize(

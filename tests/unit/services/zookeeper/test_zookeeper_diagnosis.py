@@ -669,7 +669,7 @@ def test_an_empty_member_is_started_only_while_the_others_have_a_quorum(member: 
     assert "zkServer.sh start" in member.finding(wiped, *QUORUM).command
     alone = member.finding(wiped)
     assert "empty ones can form a quorum" in alone.hint
-    assert "--mode plan" in alone.command
+    assert "runbook plan" in alone.command
 
 
 def test_chapter_1_is_offered_only_if_it_would_not_fail_for_another_member(member: Member) -> None:
