@@ -55,11 +55,14 @@ def _listed(record: ShownRecord, changes: Sequence[SharedChange], *, with_diffs:
         numbers = ", ".join(dict.fromkeys(filter(None, (change.section.number for change in members))))
         place = f"{title} ({numbers})" if numbers else title
         yield Line(f"{place}: {word} on {record.hosts(hosts)}", style="bold")
-        shown = [change for change in members if record.verbose or not _only_awaits(change)]
-        for change in shown:
-            yield from _change(record, change, with_diffs)
-        if waiting := len(members) - len(shown):
-            yield Line(f"{plural(waiting, 'step')} that only the apply can decide, after an earlier change", 1, "dim")
+        waiting = []
+        for change in members:
+            if _only_awaits(change) and not record.verbose:
+                waiting.append(change.label)
+            else:
+                yield from _change(record, change, with_diffs)
+        if waiting:
+            yield Line(f"{MARKS[word].symbol} may change after an earlier step: {', '.join(waiting)}", 1)
 
 
 def _only_awaits(change: SharedChange) -> bool:

@@ -98,7 +98,7 @@ def test_apply_leaves_an_intact_record(applied: Rollout) -> None:
 
 def test_command_prints_the_outcome_and_the_directory_last(applied: Rollout) -> None:
     counts = "changed: 1 changed, 1 ok, 0 failed, 0 would change, 0 skipped, 1 checks"
-    assert applied.result.stdout.splitlines() == [counts, str(applied.directory)]
+    assert applied.result.stdout.splitlines()[-2:] == [counts, str(applied.directory)]
     assert "1 Practice" in applied.result.stderr  # the progress
 
 
@@ -202,7 +202,7 @@ def test_chapters_about_a_missing_role_are_left_out(tmp_path: Path) -> None:
     assert done.result.exit_code == 0, done.result.output
     left_out = "chapter 1 changes is left out: no host has the role marathon, which chapter 1 is about"
     assert done.content["notes"] == [NO_LOCK, left_out]
-    assert left_out in done.result.stderr
+    assert left_out in done.result.stdout
     assert len(done.endings) == 1
     assert left_out in (done.directory / "report.html").read_text()
 

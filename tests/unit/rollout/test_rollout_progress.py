@@ -247,7 +247,7 @@ def test_the_board_fits_a_screen_with_300_hosts():
     board = Board(Console(file=io.StringIO(), width=80))
     for number in range(300):
         board.progress({**UPLOAD, "host": f"node{number}", "step": "read [/etc]"})
-    *rows, last = text(board).splitlines()
+    *rows, last = text(board).strip().splitlines()
     assert (len(rows), last.strip()) == (8, "and 292 more hosts")
 
 

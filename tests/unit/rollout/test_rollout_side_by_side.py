@@ -289,7 +289,7 @@ def test_board_has_a_row_for_each_running_chapter() -> None:
 
 
 def test_silence_of_a_chapter_is_not_hidden_by_another(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(progress, "Pulse", Mock)
+    monkeypatch.setattr(progress.channel, "Pulse", Mock)
     path = tmp_path / journal.NAME
     with progress.ProgressServer(path, Mock()) as listener, journal.Journal(path) as file:
         pulses: list[Any] = [listener.pulse_of(number) for number in "123"]

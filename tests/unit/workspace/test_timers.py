@@ -260,6 +260,7 @@ def test_only_what_needs_attention_is_mailed(monkeypatch: pytest.MonkeyPatch) ->
     assert mail.startswith("-i -odi root ops@example.org\n")
     assert re.findall("Subject: runbook: (.*)", mail) == ["test: drift", "test: failed"]
     assert (closed.name in mail, "the disk is full" in mail) == (True, True)
+    assert "\ndied: 0 changed, 0 ok" in mail  # the end of its briefing
 
 
 # failures

@@ -1,0 +1,127 @@
+"""Changes, diffs and gaps in a briefing."""
+
+import pytest
+from sample_records import chapter, check, section, step
+from stored_briefings import text_of
+
+from runbook.remote.diff import before_after, unified_diff
+from runbook.remote.engine.prediction import unknown_until
+
+
+def briefing(*events, mode="plan", outcome="would change", hosts=3, verbose=False, later=(), **options):
+    """The briefing on a run whose section 2.1 has these events, without the last two lines."""
+    members = [{"name": f"node{n}", "address": f"10.0.{n // 256}.{n % 256}"} for n in range(1, hosts + 1)]
+    opened = {"event": "record_opened", "record": "R", "site": "s", "mode": mode, "parameters": {"hosts": members}}
+    opened |= {"operator": "ann", "commit": None, "dirty": None, "format": 5, "options": {"yes": False, **options}}
+    sections = [*section("2.1", "Install", outcome, *events), *section("2.2", "Start", outcome, *later)]
+    entries = [opened, *chapter("2", "Masters", mode, outcome, *sections), {"event": "record_closed"}]
+    lines = text_of([{"time": "", **entry} for entry in entries], verbose=verbose).splitlines()[:-2]
+    return [line for line in lines if line and not line.startswith("To apply")]
+
+
+def edit(number, before, after, status="would change"):
+    return step(f"node{number}", "file /f", status, "edit", unified_diff("/f", before.encode(), after.encode()))
+
+
+def test_hosts_share_a_diff_whatever_surrounds_it():
+    steps = [edit(n, f"id={n}\nlimit=1\n", f"id={n}\nlimit=2\n") for n in range(1, 301)]
+    assert briefing(*steps, hosts=300) == [
+        "Masters (2.1): would change on all 300 hosts",
+        "  ○ file /f:2: edit",
+        "      -limit=1",
+        "      +limit=2",
+    ]
+
+
+def test_hosts_share_a_diff_with_their_own_address():
+    steps = [edit(n, "", f"ip=10.0.0.{n}\nname=node{n}\npeer=10.0.0.11\n") for n in (1, 2, 3)]
+    assert briefing(*steps)[2:] == ["      +ip=<its address>", "      +name=<its name>", "      +peer=10.0.0.11"]
+
+
+def test_an_address_that_all_hosts_get_is_shown():
+    assert briefing(*(edit(n, "", "zk=10.0.0.1\n") for n in (1, 2, 3)))[2:] == ["      +zk=10.0.0.1"]
+
+
+def test_the_one_host_with_another_diff_is_named():
+    steps = [edit(n, "", "2\n" if n == 77 else "1\n") for n in range(1, 301)]
+    assert briefing(*steps, hosts=300)[2:] == [
+        "    node1, node2, node3 and 296 more: edit",
+        "      +1",
+        "    node77: edit",
+        "      +2",
+    ]
+
+
+def test_diffs_that_are_left_out_are_announced_and_verbose_has_them():
+    steps = [edit(n, "", f"id={n}\n") for n in range(1, 301)]
+    lines = briefing(*steps, hosts=300)
+    assert len(lines) < 15
+    assert lines[-1].endswith("and 292 more: other diffs, which --verbose shows")
+    assert "      +id=300" in briefing(*steps, hosts=300, verbose=True)
+
+
+def test_only_a_diff_that_removes_nothing_is_cut():
+    text = "".join(f"{n}\n" for n in range(100))
+    assert briefing(edit(1, "", text))[-1].strip() == "and 76 more lines, which --verbose shows"
+    assert briefing(edit(1, text, ""))[-1].strip() == "-99"
+
+
+def test_a_named_value_takes_one_row():
+    diff = before_after({"mode": ("600", "644"), "owner": ("-", "root")})
+    assert briefing(step("node1", "file", "would change", "set", diff))[2:] == [
+        "      mode: 600 → 644",
+        "      +owner: root",
+    ]
+
+
+def test_a_change_that_a_later_section_repeats_is_shown_once():
+    change = edit(1, "1\n", "2\n")
+    assert briefing(change, later=[change]) == briefing(change)
+
+
+def test_steps_that_only_await_an_earlier_one_share_a_line():
+    idle, missing = unknown_until("package", ""), unknown_until("package", "create")
+    summaries = {"package": "replace", "file a": idle, "file b": missing, "file c": idle}
+    steps = [step("node1", name, "would change", text) for name, text in summaries.items()]
+    assert briefing(*steps)[1:] == [
+        "  ○ package: replace",
+        f"  ○ file b: {missing}",
+        "  ○ may change after an earlier step: file a, file c",
+    ]
+
+
+def test_many_changes_are_counted_once_made_but_never_in_a_plan():
+    made = [step("node1", f"file {n}", "changed") for n in range(40)]
+    kept = step("node2", "rules", "kept", "left as it is")
+    assert briefing(*made, kept, mode="apply", outcome="changed") == [
+        "● Masters: 40 changes on node1",
+        "To list them: runbook record show outputs/R --changed",
+        "Masters (2.1): kept on node2",
+        "  ≠ rules: left as it is",
+    ]
+    assert len(briefing(*({**change, "status": "would change"} for change in made))) == 41
+
+
+def test_drift_leads_to_a_plan_of_the_same_scope():
+    lines = briefing(edit(1, "1\n", "2\n"), mode="verify", outcome="drift", chapters="2", hosts=1)
+    assert lines[-1] == "To plan the repair: runbook plan SITE --chapters 2"
+
+
+@pytest.mark.parametrize("mark", [{"routine": True}, {"applies": False}])
+def test_a_routine_gap_is_named_by_a_verify_and_explained_by_verbose(mark):
+    gap = check("logs arrive", False, "it writes", evaluated=False, **mark)
+    assert briefing(gap, outcome="ok") == []
+    assert briefing(gap, mode="verify", outcome="ok") == ["not verified: section 2.1 (--verbose shows why)"]
+    assert "it writes" in briefing(gap, outcome="ok", verbose=True)[0]
+
+
+@pytest.mark.parametrize("mode", ["plan", "apply", "verify"])
+def test_any_other_gap_has_its_reason(mode):
+    routine = check("logs arrive", False, "it writes", evaluated=False, routine=True)
+    gap = check("it pulls", False, "no image", evaluated=False)
+    assert briefing(routine, gap, mode=mode, outcome="ok")[0].endswith("section 2.1: no image")
+
+
+def test_a_plan_without_changes_warns_of_a_check_that_fails():
+    lines = briefing(check("one leader", False, "two lead"), outcome="ok")
+    assert lines == ["⚠ does not hold (2.1): one leader: two lead"]
