@@ -14,13 +14,34 @@ LONGEST = 24
 _STYLES = {"+": "green", "-": "red", "@": "cyan"}
 _REPLACED_VALUE = re.compile(r"^-([^:\n]+): (.*)\n\+\1: (.*)$", re.MULTILINE)
 """The two rows in which `runbook.remote.diff.before_after` replaces a named value."""
+_STRAY_BRACKET = re.compile(r"^([-+])([ \t]*[\]}]),\n((?:\1.*\n)+) \2$", re.MULTILINE)
+"""A last member of JSON that comes or goes. Its rows begin with the closing bracket of the member before it."""
 
 
 def changed_rows(diff: str) -> list[str]:
-    """Return a diff without its head and its context. A named value that is replaced takes one row."""
+    """Return a diff without its head, and with only the context that names a nested value.
+
+    A named value that is replaced takes one row.
+    """
     if not diff.startswith("--- "):
         return _REPLACED_VALUE.sub(r"\1: \2 → \3", diff).splitlines()
-    return [row for kind, row in diff_lines(diff) if kind not in ("head", "hunk") and not row.startswith(" ")]
+    rows: list[str] = []
+    enclosing: list[str] = []
+    for kind, row in diff_lines(_STRAY_BRACKET.sub(r" \2,\n\3\1\2", diff)):
+        enclosing = [outer for outer in enclosing if _indentation(outer) < _indentation(row)]
+        if kind in ("head", "hunk"):
+            continue
+        if not row.startswith(" "):
+            rows += [*enclosing, row]
+            enclosing = []
+        elif re.search(r"\w", row):
+            enclosing.append(row)
+    return rows
+
+
+def _indentation(row: str) -> int:
+    text = row[1:]  # after the sign
+    return len(text) - len(text.lstrip())
 
 
 def lines(rows: Sequence[str], depth: int, *, whole: bool) -> Iterator[Line]:

@@ -1,5 +1,7 @@
 """Changes, diffs and gaps in a briefing."""
 
+import json
+
 import pytest
 from sample_records import chapter, check, section, step
 from stored_briefings import text_of
@@ -64,6 +66,18 @@ def test_only_a_diff_that_removes_nothing_is_cut():
     text = "".join(f"{n}\n" for n in range(100))
     assert briefing(edit(1, "", text))[-1].strip() == "and 76 more lines, which --verbose shows"
     assert briefing(edit(1, text, ""))[-1].strip() == "-99"
+
+
+@pytest.mark.parametrize(
+    ("after", "rows"),
+    [
+        ({"dns": ["a", "c"]}, ['   "dns": [', '-    "b"', '+    "c"']),
+        ({"dns": ["a", "b"], "labels": ["x"]}, ['+  "labels": [', '+    "x"', "+  ]"]),
+    ],
+)
+def test_a_member_of_json_is_shown_with_its_name(after, rows):
+    change = edit(1, *(json.dumps(content, indent=2) + "\n" for content in ({"dns": ["a", "b"]}, after)))
+    assert [line[6:] for line in briefing(change)[2:]] == rows
 
 
 def test_a_named_value_takes_one_row():
