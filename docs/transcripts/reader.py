@@ -24,6 +24,23 @@ from runbook.steps.json_file import merge_patch
 
 LONGEST = 1800
 """Seconds that a command may take."""
+SCREEN = (50, 120)
+"""The rows and columns of the terminal."""
+
+
+def left_on_screen(written: str) -> str:
+    """Return a text without its colours and its erased lines. rich erases them from the last one upwards."""
+    lines = [""]
+    for part in re.split(r"(\n|\x1b\[[\d;?]*[A-Za-z])", written.replace("\r", "")):
+        if part == "\n":
+            lines.append("")
+        elif part == "\x1b[2K":  # erase the line
+            lines[-1] = ""
+        elif part == "\x1b[1A":  # move up
+            lines.pop()
+        elif not part.startswith("\x1b"):
+            lines[-1] += part
+    return "\n".join(lines)
 
 
 def move_in(home: Path, lab: Lab) -> None:
@@ -63,19 +80,22 @@ class Reader:
         self.page.show(containing, re.sub(r"(?<=\?token=)\S+", "…", output))
 
     def run(self, script: str, *, status: int = 0, answer: str = "") -> str:
-        """Return the output of a script, which must exit with `status`. An `answer` is typed at each gate."""
-        command, environment = example.entering(self.home, "bash", "-ec", f"exec 2>&1\n{script}")
+        """Return what a script leaves on a terminal. It must exit with `status`. An `answer` is typed at each gate."""
         print(f"$ {script.strip()}", flush=True)
-        if answer:
-            events = {r"Type yes or no[^\n]*: ": f"{answer}\n"}
-            environment["TERM"] = "dumb"
-            output, ended = pexpect.run(
-                shlex.join(command), LONGEST, withexitstatus=True, events=events, env=environment, encoding="utf-8"
-            )
-        else:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
-            done = subprocess.run(command, env=environment, text=True, timeout=LONGEST, check=False, **streams)
-            output, ended = done.stdout, done.returncode
+        if not answer:
+            script = f"exec </dev/null\n{script}"
+        command, environment = example.entering(self.home, "bash", "-ec", script)
+        written, ended = pexpect.run(
+            shlex.join(command),
+            LONGEST,
+            withexitstatus=True,
+            events={r"Type yes or no[^\n]*: ": f"{answer}\n"},
+            env=environment | {"TERM": "xterm"},
+            encoding="utf-8",
+            dimensions=SCREEN,
+            searchwindowsize=10_000,
+        )
+        output = left_on_screen(written)
         print(output, flush=True)
         if ended != status:
             raise SystemExit(f"{self.page.path}: the exit status is {ended}, expected {status}")

@@ -147,7 +147,6 @@ def set_a_flag(reader: Reader) -> None:
     with only_for_now(reader):
         reader.declare("maxClientCnxns")
         reader.follow("runbook plan")
-    reader.follow("record show")
 
 
 @scene

@@ -103,7 +103,7 @@ def test_the_tutorial(terminal: Terminal, site: Site) -> None:
     assert "3 of 3 masters" in terminal.enter(status)
     terminal.enter(damage)
     try:
-        assert re.search(r"node2.*/etc/mesos-master/quorum", terminal.enter(verify, status=3))
+        assert re.search(r"drift on node2\s+≠ file /etc/mesos-master/quorum", terminal.enter(verify, status=3))
         assert outcome(terminal.record(plan)) == "would change"
     finally:
         repaired = Journal.of(terminal.record(repair))

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.coverage import Coverage, named
+from runbook.records.coverage import REASON_WIDTH, Coverage, named
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.journal import Entry
 from runbook.remote.engine.targets import NOT_SELECTED
@@ -32,18 +33,16 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 
 
 def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
-    """Yield the checks that fail in a plan, and do not fail it. Beside a change in their chapter, that is expected."""
-    pending = []
+    """Yield the checks that fail in a plan, and do not fail it. Beside a change in their chapter, that is no alarm."""
     for chapter, section in record.sections:
         for check in section.checks:
             if outcomes.verdict(check) is not Verdict.FAILS or outcomes.of_event(check, section.mode).is_failure:
                 continue
             if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
-                pending.append(check["name"])
+                evidence = textwrap.shorten(check["evidence"], REASON_WIDTH, placeholder=" …")
+                yield Line(f"currently ({section.number}): {evidence}")
             else:
                 yield Line(f"⚠ does not hold ({section.number}): {outcomes.describe(check)}", style="yellow")
-    if pending:
-        yield Line(f"not true before the apply: {'; '.join(dict.fromkeys(pending))}")
 
 
 def _is_routine(event: Entry) -> bool:

@@ -52,7 +52,7 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.site.ports import PortRanges
 from runbook.steps import Absent, File, Service
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 
 def roll_out(
@@ -291,9 +291,13 @@ def offered(site: Site, hosts: Hosts) -> CheckOutcome:
     others = {host.name: registrations.at_other_ports(host.name) for host in hosts}
     offers = [offer.beside(others[offer.host]) for offer in offers]
     table = pd.DataFrame([offer.row for offer in offers], columns=["host", "ports", "containerizers", "findings"])
-    wrong = [offer.host for offer in offers if offer.problems]
+    wrong: dict[str, list[str]] = {}  # the hosts with each problem
+    for offer in offers:
+        for problem in offer.problems:
+            wrong.setdefault(problem, []).append(offer.host)
     ports = " or ".join(dict.fromkeys(offer.ports for offer in offers))
-    text = f"{', '.join(wrong)}: see the table" if wrong else f"{len(offers)} slaves offer {ports}"
+    text = "; ".join(f"{first(names, 5)}: {problem}" for problem, names in wrong.items())
+    text = text or f"{len(offers)} slaves offer {ports}"
     hint = "run section 3.2 again: it writes the files and restarts the slave"
     if any(others.values()):
         hint = f"stop any slave that was started by hand, and end its tasks; then {hint}"

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from docs.transcripts.page import Page, excerpt
+from docs.transcripts.reader import left_on_screen
 from docs.transcripts.scenes import SCENES, page_of
 
 DOCS = Path(__file__).parents[3] / "docs"
@@ -44,6 +45,11 @@ def test_output_replaces_only_the_place_of_its_block(tmp_path: Path) -> None:
 def test_an_excerpt_without_a_line_is_refused() -> None:
     with pytest.raises(ValueError, match="no line matches"):
         excerpt("a\n", "b")
+
+
+def test_erased_progress_is_no_part_of_a_transcript():
+    progress = "\x1b[?25lone\r\ntwo\r\n\r\x1b[1A\x1b[2K\x1b[1A\x1b[2K"
+    assert left_on_screen(f"before\r\n{progress}\x1b[1mafter\x1b[0m") == "before\nafter"
 
 
 def test_every_place_has_output_and_a_scene() -> None:
