@@ -38,6 +38,7 @@ class KnownCause:
     command, on_host: the next command, for the workstation or for a host; at most one of them.
     source: where the trouble is documented, or with which program it was provoked.
     pattern: matches the log lines that reveal it, of which `at_least` must occur.
+    is_planned: an outage that is only a warning because it is intended. It explains what a problem would.
 
     Hint and commands have `{names}` for the values that `finding` gets, and `SITE` for the parameter file.
     """
@@ -53,6 +54,7 @@ class KnownCause:
     severity: Severity = Severity.PROBLEM
     pattern: re.Pattern[str] | None = None
     at_least: int = 1
+    is_planned: bool = False
 
     def finding(
         self,

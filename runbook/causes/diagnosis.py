@@ -163,12 +163,14 @@ class _Run:
             if not isinstance(result, CannotTell):
                 self._failed.setdefault((place or "", rule.area, *_reason(result)), []).append(rule.title)
             return
-        kinds = {cause.id: cause.kind for cause in rule.causes}
+        causes = {cause.id: cause for cause in rule.causes}
         findings = [item for item in result if isinstance(item, Finding)]
         self._is_clear[rule] = self._is_clear.get(rule, True) and not findings
         self._gauges += (item for item in result if isinstance(item, Gauge))
         for finding in findings:
-            self.placed.append(PlacedFinding(for_site(finding, self._cluster.site), rule.area, kinds[finding.id]))
+            cause = causes[finding.id]
+            placed = PlacedFinding(for_site(finding, self._cluster.site), rule.area, cause.kind, cause.is_planned)
+            self.placed.append(placed)
 
     def diagnosis(self) -> Diagnosis:
         consequences = with_consequences(self.placed + self._not_examined())

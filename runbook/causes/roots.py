@@ -15,11 +15,12 @@ _URGENCY = (Severity.PROBLEM, Severity.WARNING, Severity.UNKNOWN, Severity.OK)
 
 @dataclass(frozen=True)
 class PlacedFinding:
-    """A finding with the area of its rule and the kind of its cause."""
+    """A finding with the area of its rule, and `kind` and `is_planned` of its cause."""
 
     finding: Finding
     area: Area
     kind: Kind
+    is_planned: bool = False
 
     @property
     def rank(self) -> tuple[int, int, int]:
@@ -32,7 +33,7 @@ class PlacedFinding:
             return False
         if self.finding.severity is Severity.UNKNOWN:
             return False
-        if self.finding.severity is Severity.WARNING and other.kind is Kind.EFFECT:
+        if self.finding.severity is Severity.WARNING and other.kind is Kind.EFFECT and not self.is_planned:
             return False  # what still works must not hide a cause that was seen
         if self.area is other.area:
             return self.kind < other.kind

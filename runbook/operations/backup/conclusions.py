@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from runbook.operations.backup.part import Difference
+from runbook.operations.backup.software.inventory import ONLY_RPM
 from runbook.records.conclusion import Conclusion
 from runbook.store.manifest import BackupManifest
 from runbook.wording import first, size
 
 UNSELECTED = "the part "
 """Precedes the name of a part among what a backup does not cover."""
-ONLY_RPM = "only RPM packages are saved"
 NAMED = 10
 """Maximum number of items in the line of a part."""
 

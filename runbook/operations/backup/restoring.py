@@ -13,7 +13,7 @@ import pandas as pd
 
 from runbook.chapter import section
 from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
-from runbook.events import Note, emit_note
+from runbook.events import Note, NoteLevel, emit_note
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
 from runbook.operations.backup.conclusions import restored_lines
@@ -247,8 +247,9 @@ class Restore(Operation):
         emit_note(Note.detail(f"it is {self._ages[-1]}"))
         for name in sorted(chosen & manifest.shortcomings.keys()):
             emit_note(Note.warning(f"{name} is not whole in this backup: {manifest.shortcomings[name]}"))
+        level = NoteLevel.DETAIL if manifest.before_restore else NoteLevel.WARNING  # it has only what was overwritten
         for name in self._absent:
-            emit_note(Note.warning(f"the backup has no {name}, which is left as it is"))
+            emit_note(Note(f"the backup has no {name}, which is left as it is", level))
         proofs = proofs_of(self._backup)
         provable = {name for name, kind in RESTORABLE.items() if kind.prove is not Part.prove}
         rows = []

@@ -37,7 +37,7 @@ class ClusterCheck(Chapter):
     arguments: Thresholds
 
     _gauges: Sequence[Gauge] = ()
-    _roots: Sequence[Finding] = ()
+    _troubles: Sequence[Finding] = ()
     _examined: Mapping[str, Findings] = MappingProxyType({})
 
     @section("1", "Findings")
@@ -55,7 +55,7 @@ class ClusterCheck(Chapter):
         self._record_docker(cluster)
         self._gauges = diagnosis.gauges
         result = diagnosis.findings(self.site.name)
-        self._roots = list(diagnosis.roots)
+        self._troubles = [finding for finding in diagnosis if finding not in diagnosis.risks]
         self._judge("health", result)
         if result and self.mode is Mode.VERIFY:
             raise DriftFound("\n".join(item.summary for item in result), result.items[0].hint, result=result)
@@ -98,7 +98,7 @@ class ClusterCheck(Chapter):
         self._examined = {**self._examined, subject: findings}
         left_out = [name for name in ("health", "authentication", "backups") if name not in self._examined]
         known = (finding for result in self._examined.values() for finding in result)
-        Conclusion(verdict(self.site.name, self._roots, known, left_out), covers_changes=True).record()
+        Conclusion(verdict(self.site.name, self._troubles, known, left_out), covers_changes=True).record()
 
     def _record_docker(self, cluster: ClusterReading) -> None:
         names = [host.name for host in self.site.having("docker")]

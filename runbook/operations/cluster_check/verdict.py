@@ -9,13 +9,13 @@ from runbook.findings import Finding, Severity, by_cause
 from runbook.wording import plural
 
 
-def verdict(site: str, roots: Iterable[Finding], findings: Iterable[Finding], left_out: Collection[str]) -> str:
+def verdict(site: str, troubles: Iterable[Finding], findings: Iterable[Finding], left_out: Collection[str]) -> str:
     """Return the state of the cluster, and the number of causes by severity.
 
-    roots: those of the `findings` that are trouble now, and no mere risk. left_out: what no section has examined.
+    troubles: what is wrong now, with its consequences, and without mere risks. left_out: what no section has examined.
     """
     counts = Counter(group[0].severity for group in by_cause(findings))
-    trouble = {finding.severity for finding in roots}
+    trouble = {finding.severity for finding in troubles}
     if Severity.PROBLEM in trouble:
         state = f"✗ Cluster {site} is unhealthy"
     elif counts[Severity.PROBLEM]:
@@ -28,9 +28,9 @@ def verdict(site: str, roots: Iterable[Finding], findings: Iterable[Finding], le
         state = f"⚠ Cluster {site} works"
     else:
         state = f"✓ Cluster {site} is healthy"
-    texts = [plural(counts[severity], severity) for severity in (Severity.PROBLEM, Severity.WARNING)]
+    texts = [plural(counts[kind], kind) for kind in (Severity.PROBLEM, Severity.WARNING) if counts[kind]]
     if counts[Severity.UNKNOWN]:
         texts.append(f"{counts[Severity.UNKNOWN]} not examined")
     if left_out:
         texts.append(f"no result for {' and '.join(left_out)}")
-    return f"{state}: {', '.join(texts)}."
+    return f"{state}: {', '.join(texts) or 'nothing found'}."

@@ -309,7 +309,8 @@ class DrainSlaves(SlaveOperation):
         moving = [move for plan in plans for move in plan.moving]
         interrupted = [move for plan in plans for move in plan.interrupted]
         if self.mode is Mode.PLAN:  # the gates name the apps
-            return Conclusion(f"The drain would move {plural(len(moving), 'task')}, and interrupt {len(interrupted)}.")
+            verdict = f"The drain would move {plural(len(moving), 'task')}, and interrupt {len(interrupted)}."
+            return Conclusion(verdict, covers_changes=not self.arguments.command)
         lines = [
             f"{what} {plural(len(moves), 'task')} of {first(sorted({move.app for move in moves}), 10)}"
             for what, moves in (("✓ Moved", moving), ("⚠ Interrupted", interrupted))
@@ -320,7 +321,7 @@ class DrainSlaves(SlaveOperation):
             return Conclusion(f"✓ Maintained, and back in service: {first(names, 10)}.", lines)
         command = ["runbook", "operate", "return_slaves", str(self.site.file), "-p", f"hosts={','.join(names)}"]
         verdict = f"✓ Drained: {first(names, 10)}. After the maintenance, run:"
-        return Conclusion(verdict, lines, [f"{shlex.join(command)} --mode apply"])
+        return Conclusion(verdict, lines, [f"{shlex.join(command)} --mode apply"], covers_changes=True)
 
     def _dispensable(self, host: HostParameters) -> Precondition:
         probe = partial(can_do_without, self.site, host)

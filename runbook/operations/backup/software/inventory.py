@@ -26,6 +26,7 @@ from runbook.site.roles import ROLES
 from runbook.steps.images import familiar
 from runbook.steps.installing import DOCKER, MARATHON, MESOS, in_container, installed_as, package_manager, unpackaged
 
+ONLY_RPM = "only RPM packages are saved"
 JAVA = "java"
 """The key of Java among the names of packages."""
 
@@ -176,9 +177,9 @@ def _without_rpm(site: Site, host: HostParameters, facts: HostFacts) -> HostSoft
                 continue
         except FactUnknown:
             package = name
-        unsavable[f"package {name}"] = f"package {package}: only RPM packages are saved"
+        unsavable[f"package {name}"] = f"package {package}: {ONLY_RPM}"
     if _needs_java(host, facts):
-        unsavable["Java"] = "Java: only RPM packages are saved"
+        unsavable["Java"] = f"Java: {ONLY_RPM}"
     return HostSoftware({}, unsavable=unsavable)
 
 
@@ -198,7 +199,7 @@ def _with_zookeeper(software: HostSoftware, facts: HostFacts, home: str, has_rpm
     if version not in ("", "unknown"):
         return replace(software, zookeeper=version)
     if not has_rpm:  # Debian's package keeps the jars in /usr/share/java
-        text = f"ZooKeeper: its jar is not in its directory {home}, and only RPM packages are saved"
+        text = f"ZooKeeper: its jar is not in its directory {home}, and {ONLY_RPM}"
         return replace(software, unsavable={**software.unsavable, "ZooKeeper": text})
     text = f"ZooKeeper's {'jar' if version else 'zkServer.sh'}, which is not in its directory {home}"
     return replace(software, zookeeper=version, lacks=(*software.lacks, text))

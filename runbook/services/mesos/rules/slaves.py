@@ -25,6 +25,7 @@ IN_MAINTENANCE = KnownCause(
     command="runbook operate return_slaves SITE --mode apply -p hosts={host}",
     source="'Maintenance Primitives' of Mesos' documentation",
     severity=Severity.WARNING,
+    is_planned=True,
 )
 
 
