@@ -78,8 +78,8 @@ class Finding:
 
 
 def by_cause(findings: Iterable[Finding]) -> list[list[Finding]]:
-    """Group findings by severity and cause: problems, what is unknown, warnings, then what is in order."""
-    order = (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING, Severity.OK)
+    """Group findings by severity and cause: problems, warnings, what is unknown, then what is in order."""
+    order = (Severity.PROBLEM, Severity.WARNING, Severity.UNKNOWN, Severity.OK)
     groups: dict[tuple[str, str, str], list[Finding]] = {}
     for finding in sorted(findings, key=lambda finding: order.index(finding.severity)):
         groups.setdefault((finding.severity, finding.id, finding.cause), []).append(finding)

@@ -107,16 +107,19 @@ def list_records(outputs: Path, as_json: bool, hosts: Sequence[str], text: str |
 
 
 def _print_list(rows: Sequence[RecordRow]) -> None:
-    """Print records as a table. Rich is slow with many rows, so it gets only a table that must be wrapped."""
+    """Print the columns that fit. Rich is slow with many rows, so it gets only a table that must be wrapped."""
     console = table_console()
     cells = [[*map(_text, _cells(row))] for row in rows]
-    if (lines := _aligned([HEADINGS, *cells], console.width)) is None:
-        longest = max((len(row.record) for row in rows), default=0)
-        first = Column(HEADINGS[0], min_width=longest)  # never shortened, however narrow the terminal
-        console.print(_table((first, *HEADINGS[1:]), cells))
-    else:
-        console.print(Text(lines[0], "table.header"))
-        click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
+    for count in range(len(HEADINGS), HEADINGS.index("ran"), -1):
+        if lines := _aligned([row[:count] for row in (HEADINGS, *cells)], console.width):
+            console.print(Text(lines[0], "table.header"))
+            click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
+            if count < len(HEADINGS):
+                click.echo(f"no room for: {', '.join(HEADINGS[count:])}; a pipe or --json has them")
+            return
+    longest = max((len(row.record) for row in rows), default=0)
+    first = Column(HEADINGS[0], min_width=longest)  # never shortened, however narrow the terminal
+    console.print(_table((first, *HEADINGS[1:]), cells))
 
 
 def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:

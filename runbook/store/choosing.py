@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+from runbook.events import Note, NoteLevel
 from runbook.store.backup import Backup
 from runbook.store.losses import losses
 from runbook.store.manifest import BackupManifest
@@ -53,7 +54,10 @@ def _may_hold_any(manifest: BackupManifest, part: str, items: Collection[str]) -
 def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str]) -> list[str]:
     """Return a line for each of `backups` that is newer than `chosen`, and has its site and one of `parts`."""
     return [
-        f"passed over the newer backup {other.id}: {_reason(other, chosen.manifest, parts or other.attempted)}"
+        Note(
+            f"passed over the newer backup {other.id}: {_reason(other, chosen.manifest, parts or other.attempted)}",
+            NoteLevel.DETAIL if other.before_restore else NoteLevel.WARNING,
+        )
         for other in (backup.manifest for backup in backups)
         if other.site == chosen.manifest.site and other.started > chosen.manifest.started
         if not parts or set(parts).intersection(other.attempted)
@@ -63,13 +67,13 @@ def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str
 def doubts(backups: Sequence[Backup], chosen: Backup, parts: Collection[str]) -> list[str]:
     """Return a warning for each sign that `chosen` is not the one of `backups` that the operator wants."""
     manifests = [backup.manifest for backup in backups]
-    lines = [
-        f"warning: {loss}; if that is a loss, use --backup {loss.earlier.id}"
+    lines: list[str] = [
+        Note.warning(f"warning: {loss}; if that is a loss, use --backup {loss.earlier.id}")
         for part in sorted(parts or chosen.manifest.parts)
         for loss in losses(manifests, chosen.manifest, part)
     ]
     if chosen.manifest.is_future:
-        lines.append(f"warning: {chosen.id} is dated in the future; check the clock of this machine")
+        lines.append(Note.warning(f"warning: {chosen.id} is dated in the future; check the clock of this machine"))
     return lines
 
 

@@ -221,7 +221,9 @@ def test_the_backup_is_proved(workstation: Workstation) -> None:
 def test_the_daily_check_finds_nothing_about_versions_or_software(
     workstation: Workstation, inspector: Inspector
 ) -> None:
-    output = workstation.operate("daily", "operate", "cluster_check", "shop.yml", "-p", "backups=store")
+    output = workstation.operate("daily", "operate", "cluster_check", "shop.yml", "-p", "backups=store", "--json")
+    rows = [row for result in json.loads(output)["results"] if result["kind"] == "findings" for row in result["rows"]]
+    output = "\n".join("{severity}: {subject}: {cause}: {evidence}".format_map(row) for row in rows)
     assert "software: the last backup is recent" in output
     assert "problem:" not in output
     findings = re.findall(r"(?m)^ *(?:warning|unknown): .*(?:version|rebuilt|not whole).*", output)
@@ -366,9 +368,9 @@ def test_collect_has_the_logs_of_the_containers_but_not_their_variables(workstat
 @in_containers
 def test_the_daily_check_names_the_container_that_would_stay_down(workstation: Workstation, lab: Lab, ask: Ask) -> None:
     ask(lab.node("node3"), "docker update --restart no marathon")
-    output = workstation.operate("reboot", "operate", "cluster_check", "shop.yml")
+    output = workstation.operate("reboot", "operate", "cluster_check", "shop.yml", "--verbose")
     ask(lab.node("node3"), "docker update --restart always marathon")
-    assert set(re.findall(r"(node\d): a reboot would leave the daemon down", output)) == {"node3"}
+    assert set(re.findall(r"⚠ (.*): a reboot would leave the daemon down", output)) == {"node3"}
     assert "marathon runs in the container marathon, with the restart policy no" in output
 
 

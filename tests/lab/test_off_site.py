@@ -88,7 +88,7 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
         old.put({f"{HOME}/copy-backups.sh": copy})
         old.run(nightly)
         proof = old.follow(PAGE, "Prove the copy")
-        assert f"proved: database, znodes of {second}" in proof.replace("znodes, database", "database, znodes")
+        assert f"Proved of backup {second}: database, znodes" in proof.replace("znodes, database", "database, znodes")
 
         old.run("runbook backup prune /srv/backups --keep-last 1 --last-copies --yes")
         old.follow(PAGE, "Remove old backups from the copy")

@@ -305,7 +305,7 @@ class Restore(Operation):
         if BACKUP in self.choices.fixed:
             emit_note(Note.detail(f"{self.choices.origin} chose the backup {self._backup.id}"))
         for text in self.arguments.passed_over(self._backup, names):
-            emit_note(Note.warning(text))
+            emit_note(text)
         kind = NothingToUndo if self.arguments.into else Undo
         undo = kind(self._save_to, self.site, self._backup, self._selection, names, self._command())
         run = RestoreRun(self, self._backup, parts, undo, self._stateful(undo), [self._planned_age, *self._ages])

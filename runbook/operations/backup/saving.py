@@ -231,7 +231,7 @@ class BackUp(Operation):
         store = Store.open(self._root)
         backup = store.find("last", self.site.name, self._chosen)
         for text in store.passed_over(backup, self._chosen):
-            emit_note(Note.warning(text))
+            emit_note(text)
         if partial := [name for name in self._chosen if name in backup.manifest.shortcomings]:
             text = f"{backup.id} is partial in {', '.join(partial)}"
             return CheckOutcome(False, text, hint="make a new backup", final=True)
@@ -279,7 +279,7 @@ class ProveBackup(Operation):
         backup = self._backup
         kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
         for text in self.arguments.passed_over(backup, [kind.name for kind in self._kinds]):
-            emit_note(Note.warning(text))
+            emit_note(text)
         for name, other in self._newest.items():
             if other.id != backup.id:
                 emit_note(Note.warning(f"this run does not prove the last backup of {name}: {other.id}"))

@@ -201,6 +201,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         result = canary(self.site, self.mode, self.hosts().approval, active=self.may_act)
         if self.mode is Mode.APPLY and self._is_complete:
             Conclusion(f"✓ All daemons take part. From now on, use {self.site.file}").record()
+        elif self.mode is Mode.PLAN:
+            Conclusion("", [f"From {self._transition.previous.file} to {self.site.file}"]).record()
         return result
 
     def _approve(self) -> None:

@@ -12,34 +12,38 @@ from runbook.views.tables import WIDEST
 
 ROWS = 22
 """Warnings get their evidence and hints as long as all findings fit into this many rows of `WIDEST` columns."""
-PROBLEMS = 3
-"""Maximum number of problems of one cause that are shown with their evidence."""
+_SHOWN = {Severity.PROBLEM: 3, Severity.WARNING: 1, Severity.UNKNOWN: 3, Severity.OK: 0}
+"""Maximum number of findings of one cause that are shown with their evidence."""
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield a line for each cause, with evidence and hint for all problems and for as many others as fit."""
+    """Yield a line for each cause, with evidence and hint unless it is a further warning that has no room."""
     results = [result for result in record.history.results if result["kind"] == "findings"]
     groups = by_cause(Finding(**{**row, "involves": ()}) for result in results for row in result["rows"])
     if not groups and not record.history.conclusion:
         yield from (Line(f"{result['section']} {result['title']}: {result['caption']}") for result in results)
-    room = ROWS - len(plain((_heading(record, group) for group in groups), WIDEST))
-    is_cut = False
-    for group in groups:
-        yield _heading(record, group)
-        severity = Severity(group[0].severity)
-        if record.verbose:
-            yield from _details(group, len(group))
-        elif severity is not Severity.OK:
-            most = PROBLEMS if severity is Severity.PROBLEM else 1
-            details = list(_details(group, most))
-            room -= len(plain(details, WIDEST))
-            if room >= 0 or severity is Severity.PROBLEM:
-                yield from details
-            is_cut |= room < 0 or len(group) > most
+    entries = [_entry(record, group) for group in groups]
+    is_cut = any(len(group) > _SHOWN[group[0].severity] > 0 for group in groups)
+    rows = sum(len(plain(entry, WIDEST)) for entry in entries)
+    for group, entry in reversed(list(zip(groups, entries, strict=True))[1:]):
+        if rows > ROWS and group[0].severity == Severity.WARNING and not record.verbose:
+            rows -= len(plain(entry[1:], WIDEST))
+            del entry[1:]
+            is_cut = True
+    for entry in entries:
+        yield from entry
     if more := sum(result.get("more", 0) for result in results):
         yield Line(f"and {more:,} more: see the report of the record")
-    if is_cut:
+    if is_cut and not record.verbose:
         yield Line(f"All evidence and hints: `runbook record show {record.argument} --verbose`", style="dim")
+
+
+def _entry(record: ShownRecord, group: Sequence[Finding]) -> list[Line]:
+    entry = [_heading(record, group)]
+    most = len(group) if record.verbose else _SHOWN[group[0].severity]
+    if most:
+        entry += _details(group, most)
+    return entry
 
 
 def _heading(record: ShownRecord, group: Sequence[Finding]) -> Line:

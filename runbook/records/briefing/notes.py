@@ -17,7 +17,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         level = history.note_levels.get(text)
         origin = "in an earlier attempt: " if text in history.earlier_notes else ""
         if level == NoteLevel.WARNING:
-            warnings.append(origin + text)
+            warnings.append(origin + text.removeprefix("warning: "))
         elif record.verbose or level != NoteLevel.DETAIL:
             notes.append(origin + text)
     yield from (Line(f"note: {text}") for text in notes)

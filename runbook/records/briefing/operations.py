@@ -35,7 +35,8 @@ def conclusion(record: ShownRecord) -> Iterator[Line]:
 
 
 def _marked(text: str) -> Line:
-    return Line(text, style=_STYLES.get(text[:1], ""))
+    """Colour a line by its first character. One that ends with a command is not wrapped."""
+    return Line(text, style=_STYLES.get(text[:1], ""), literal=": runbook " in text)
 
 
 def _result(record: ShownRecord, result: Entry) -> Iterator[Line]:

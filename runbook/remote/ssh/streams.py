@@ -347,7 +347,7 @@ class _Stream:
         self._done += more
         if time.monotonic() - self._reported >= 1:
             self._reported = time.monotonic()
-            step = self._label if self._total else f"{self._label}: {size(self._done)}"
+            step = self._label if self._total or not self._done else f"{self._label}: {size(self._done)}"
             done = min(self._done, self._total)
             emit_progress(step, host=self._session.name, done=done, total=self._total, unit="bytes")
 

@@ -15,8 +15,8 @@ from pathlib import Path
 ROWS, COLUMNS = 24, 80
 """The first screen."""
 
-_HEADLINE = re.compile(r"(?m)^ *(✗|⚠|\?|problem:|warning:|unknown:) (?:(\S+): )?.* \[([a-z-]+\.[a-z0-9-]+)\]$")
-_WAY_OUT = re.compile(r"(?m)^ +hint: .*(?:\n +next(?: \(on (\S+)\))?: (.*))?")
+_FINDING = re.compile(r"(?m)^([✗⚠?]) (?:(\S+(?:, \S+)*): )?.* \[([a-z-]+\.[a-z0-9-]+)\]$(?:\n +.*)*")
+_NEXT = re.compile(r"(?m)^ +next(?: \(on (\S+)\))?: (.*)")
 
 
 @dataclass(frozen=True)
@@ -42,17 +42,14 @@ class Screen:
     @property
     def findings(self) -> list[Printed]:
         findings = []
-        for headline in _HEADLINE.finditer(self.text):
-            mark, subject, name = headline.groups("")
-            way_out = _WAY_OUT.search(self.text, headline.end())
-            if way_out is None:  # `status` gives only a line to each finding after the third
-                break
-            host, command = way_out.groups("")
-            text = self.text[headline.start() : way_out.end()]
-            row = sum(
-                max(1, math.ceil(len(line.rstrip()) / COLUMNS)) for line in self.text[: way_out.end()].splitlines()
-            )
-            findings.append(Printed(name, subject, mark in ("✗", "problem:"), text, command, host, row))
+        for match in _FINDING.finditer(self.text):
+            mark, subjects, name = match.groups("")
+            lines = self.text[: match.end()].splitlines()
+            row = sum(max(1, math.ceil(len(line.rstrip()) / COLUMNS)) for line in lines)
+            commands = iter(_NEXT.findall(match[0]))
+            for subject in subjects.split(", "):  # the daily check has one entry for all hosts with a cause
+                host, command = next(commands, ("", ""))
+                findings.append(Printed(name, subject, mark == "✗", match[0], command, host, row))
         return findings
 
 

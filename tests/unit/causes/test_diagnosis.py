@@ -220,3 +220,13 @@ def test_rules_reach_all_hosts_from_a_chapter_that_runs_on_some() -> None:
     site = site_of()
     with Hosts.of(site) as hosts, ClusterReading(site, hosts.only("node2")) as cluster:
         assert [host.name for host in cluster.hosts] == ["node1", "node2", "node3"]
+
+
+@pytest.mark.parametrize(("is_planned", "roots"), [(True, ["drained"]), (False, ["drained", "lost"])])
+def test_only_a_planned_outage_is_a_warning_that_explains_effects(
+    search: Search, is_planned: bool, roots: list[str]
+) -> None:
+    known = cause("drained", severity=Severity.WARNING, is_planned=is_planned)
+    drained = cluster_rule(Area.SLAVES, "drained", known)(lambda _: [known.finding("node2", "seen")])
+    result = search(drained, always(Area.APPS, Kind.EFFECT, "lost", "/web", "node2"))
+    assert [root.cause for root in result.roots] == roots

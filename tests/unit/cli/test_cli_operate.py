@@ -25,9 +25,13 @@ from runbook.cli.common import NOTEBOOK_OPTIONS
 from runbook.errors import ParameterError
 from runbook.findings import Finding, Findings
 from runbook.records import results
+from runbook.records.briefing import operations
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.history import History
 from runbook.rollout.notebooks import Notebook, operations_in
 from runbook.site.arguments import OperationArguments, validated
 from runbook.views.headroom import Gauge, Headroom
+from runbook.views.lines import plain
 from runbook.views.tables import Table
 
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
@@ -167,11 +171,12 @@ def test_operation_prints_each_result_once_and_harmless() -> None:
         "shelf books label",
         "top 12 ␛[2J*** --password=***",
         "",
-        "2 Dust: library: 1 found",
-        "problem: node1: dusty shelf: 3 mm",
+        "✗ node1: dusty shelf",
+        "3 mm",
         "hint: wipe it",
         "",
-        "section 2: drift: node1: duster: is missing",
+        "Survey (2): drift on node1",
+        "≠ duster: is missing",
         "drift: 0 changed, 0 ok, 0 failed, 1 would change, 0 skipped, 0 checks",
     ]
     assert [result.output.count(text) for text in ("dusty shelf", "duster", "Shelves")] == [1, 1, 1]
@@ -233,6 +238,11 @@ def recorded(value: object) -> list[dict[str, Any]]:
     return emitted
 
 
+def shown(event: dict[str, Any]) -> list[str]:
+    history = History({"parameters": {"hosts": []}}, results=[{"section": "1", **event}])
+    return plain(operations.lines(ShownRecord(Path(), history)), 80)
+
+
 def test_environment_in_a_result_is_masked() -> None:
     app = {"id": "/shop", "env": {"DB": "kingfisher"}}
     shown = json.dumps([recorded(app), recorded(pd.DataFrame({"app": [app]}))])
@@ -243,7 +253,7 @@ def test_any_table_becomes_json_of_a_limited_size() -> None:
     cells = [float("nan"), float("inf"), pd.NaT, ["a"], 0.5, *range(results.ROWS)]
     (event,) = recorded(Table(pd.DataFrame({"cell": cells})))
     assert [row["cell"] for row in event["rows"][:6]] == [None, "inf", None, "['a']", 0.5, 0]
-    assert list(results.lines({"section": "1", **event}, 80))[-1].startswith("  and 5 more")
+    assert "  and 5 more: see the report of the record" in shown(event)
 
 
 def test_measurements_are_counted_by_kind() -> None:
@@ -254,11 +264,7 @@ def test_measurements_are_counted_by_kind() -> None:
 def test_findings_share_their_hint_which_stays_readable() -> None:
     hint = "start it with --http_credentials and restart"
     (event,) = recorded(Findings("site", tuple(Finding(host, "open", "password=abcdef", hint) for host in "ab")))
-    assert list(results.lines({"section": "1", **event}, 80))[1:] == [
-        "  problem: a: open: password=***",
-        "  problem: b: open: password=***",
-        f"    hint: {hint}",
-    ]
+    assert shown(event) == ["✗ a, b: open", "  password=***", f"  hint: {hint}"]
 
 
 @pytest.mark.usefixtures("survey")

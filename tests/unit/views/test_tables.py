@@ -164,3 +164,14 @@ def test_empty_columns_do_not_split_a_table() -> None:
     page = Table(frame, headings={"used_by": "used by"})._repr_html_()
     assert page.count("<table>") == 1
     assert "<tr><th>used by</th></tr>" in page
+
+
+@pytest.mark.parametrize("width", [40, 80, 120])
+def test_names_are_not_broken(width: int) -> None:
+    name = "20270101T174200Z-production-d62ad3"
+    frame = pd.DataFrame([{"backup": name, **dict.fromkeys("abcde", "some words " * 8)}])
+    console = Console(width=max(width, 60))
+    with console.capture() as captured:
+        console.print(Table(frame))
+    assert name in captured.get()
+    assert name in folded(frame, width)

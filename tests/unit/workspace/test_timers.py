@@ -340,3 +340,10 @@ def test_no_zone_skips_or_repeats_the_time_of_a_job() -> None:
     for zone, job, day in itertools.product(zones, JOBS, days):
         moment = datetime.combine(day, time.fromisoformat(job.calendar[-5:]), ZoneInfo(zone))
         assert moment.utcoffset() == moment.replace(fold=1).utcoffset(), (zone, job.name, day)
+
+
+def test_both_streams_keep_their_order_in_one_log(tmp_path: Path) -> None:
+    (tmp_path / "any.yml").touch()
+    script = "for n in $(seq 200); do echo out; echo err >&2; done"
+    command = [sys.executable, "-m", "runbook.cli.unattended", str(tmp_path / "any.yml"), "sh", "-c", script]
+    assert subprocess.check_output(command, stderr=subprocess.STDOUT, text=True) == "out\nerr\n" * 200

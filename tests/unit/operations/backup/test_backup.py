@@ -270,6 +270,27 @@ def test_a_restore_of_the_last_backup_names_the_one_to_continue_with(
     assert any(f"continue with --backup {last.id}" in text for text in of_kind(emitted, "note", "text"))
 
 
+def test_a_backup_ends_with_its_name(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    backup = back_up(without="znodes")
+    assert backup is not None
+    assert of_kind(emitted, "conclusion", "verdict")[-1].startswith(f"✓ Backup {backup.id} is complete: ")
+    assert "  - not selected: znodes" in of_kind(emitted, "conclusion", "lines")[-1]
+
+
+def test_a_failed_restore_ends_with_its_state_and_the_way_back(
+    cluster: dict[str, str], emitted: list[events.Event]
+) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.restore"] = fail
+    with pytest.raises(HostUnreachable):
+        restore(save_to="other place")
+    assert "apps: may be partly restored" in of_kind(emitted, "conclusion", "verdict")[-1]
+    [undoing] = of_kind(emitted, "conclusion", "commands")[-1]
+    copy = Store.open(Path("other place")).backups()[0][-1]
+    assert undoing == f"runbook restore site.yml --directory 'other place' --identity key --backup {copy.id}"
+
+
 def test_what_changes_after_it_was_saved_is_saved_again(cluster: dict[str, str]) -> None:
     back_up()
     cluster |= LATER
