@@ -110,8 +110,9 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
     """Print the columns that fit. Rich is slow with many rows, so it gets only a table that must be wrapped."""
     console = table_console()
     cells = [[*map(_text, _cells(row))] for row in rows]
+    is_plain = all(text.isprintable() for row in cells for text in row)
     for count in range(len(HEADINGS), HEADINGS.index("ran"), -1):
-        if lines := _aligned([row[:count] for row in (HEADINGS, *cells)], console.width):
+        if is_plain and (lines := _aligned([row[:count] for row in (HEADINGS, *cells)], console.width)):
             console.print(Text(lines[0], "table.header"))
             click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
             if count < len(HEADINGS):
@@ -126,7 +127,7 @@ def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
     """Return the lines of a table, as `_table` shows it; None unless each row fits on one line of `width` columns."""
     columns = list(zip_longest(*rows, fillvalue=""))
     widths = [max(map(cell_len, column)) for column in columns]
-    if sum(widths) + len(GAP) * (len(widths) - 1) > width or not "".join(map("".join, columns)).isprintable():
+    if sum(widths) + len(GAP) * (len(widths) - 1) > width:
         return None
     padded = (
         [text + " " * (longest - cell_len(text)) for text in column]

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from runbook.events import Note
-
 _TAKEN = "the lock in ZooKeeper was taken later; until then only lock files were held: "
 
 
 def missing(reason: str) -> str:
     """Return the note that there is no lock in ZooKeeper."""
-    return Note.warning(f"no lock in ZooKeeper: {reason}; rollouts on other machines are not locked out", at_once=True)
+    return f"no lock in ZooKeeper: {reason}; rollouts on other machines are not locked out"
 
 
 def taken(reason: str) -> str:
     """Return the note that the lock, which was missing for this reason, is held now."""
-    return Note.detail(f"{_TAKEN}{reason}", at_once=True)
+    return f"{_TAKEN}{reason}"
 
 
 def add(notes: list[str], text: str) -> None:

@@ -18,6 +18,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from runbook.events import Note
 from runbook.records import lock_notes
 from runbook.rollout.locks.ensemble_lock import SESSION, EnsembleLock
 from runbook.rollout.locks.holder import Holder
@@ -73,10 +74,10 @@ class SiteLock:
         reason = self.ensemble.take()
         if reason is None:
             while self._missing_for:
-                self._note_once(lock_notes.taken(self._missing_for.pop(0)))
+                self._note_once(Note.detail(lock_notes.taken(self._missing_for.pop(0)), at_once=True))
         elif reason not in self._missing_for:
             self._missing_for.append(reason)
-            self._note_once(lock_notes.missing(reason))
+            self._note_once(Note.warning(lock_notes.missing(reason), at_once=True))
         return reason is None
 
     def check(self) -> None:

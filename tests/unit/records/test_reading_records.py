@@ -81,7 +81,17 @@ def test_list_names_the_chapters_or_the_operation(tmp_path: Path, numbers: list[
     assert listed in invoke("list", tmp_path).stdout.split()
 
 
-@pytest.mark.parametrize("width", [40, 90, 91, 92, 93, 200])
+def test_narrow_list_leaves_out_whole_columns(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reading, "table_console", lambda: SafeConsole(width=45, color_system=None))
+    reading._print_list([RecordRow(record="first", mode="plan", outcome="ok", chapters=("cluster_check",))])
+    *_, row, remark = capsys.readouterr().out.splitlines()
+    assert row.split() == ["first", "plan", "ok", "cluster_check", "0"]
+    assert remark.startswith("no room for: failed, checks")
+
+
+@pytest.mark.parametrize("width", [30, 90, 91, 92, 93, 200])
 @pytest.mark.parametrize("operator", ["ann@desk", "操作员@desk", "[bold]\x1b[2J", "two\nlines", "a\tb"])
 def test_list_is_the_table_that_rich_draws(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, width: int, operator: str

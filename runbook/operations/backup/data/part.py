@@ -232,7 +232,7 @@ class DataPart(RestorablePart):
         summary, saved = backup.manifest.parts.get(self.name, {}), self._saved(backup)
         warnings = summary.get("warnings", {})
         items = [directory.item for directory in saved if directory.item in warnings]
-        notes = [Note.warning(f"{item} changed while it was saved: {warnings[item]}") for item in items]
+        notes: list[str] = [Note.warning(f"{item} changed while it was saved: {warnings[item]}") for item in items]
         if summary.get("lacks"):
             lacking = {app for apps in saved.values() for app in apps} - set(summary["apps"])
             notes += [Note.warning(f"the backup has only some of the directories of {app}") for app in sorted(lacking)]
