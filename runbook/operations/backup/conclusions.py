@@ -51,13 +51,19 @@ def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
 
 def _uncovered(manifest: BackupManifest) -> list[str]:
     """Return what a backup does not cover, with one text for all parts, and one for all software without an RPM."""
-    texts = [text for text in manifest.uncovered if not text.startswith(UNSELECTED)]
-    if parts := [text.removeprefix(UNSELECTED) for text in manifest.uncovered if text not in texts]:
-        texts.insert(0, f"not selected: {', '.join(parts)}")
-    others = [text for text in texts if not text.endswith(ONLY_RPM)]
-    if others != texts and (software := manifest.parts.get("software", {}).get("unsavable")):
-        return [f"{', '.join(software)}: {ONLY_RPM}", *others]
-    return texts
+    parts, packages, others = [], [], []
+    for text in manifest.uncovered:
+        if text.startswith(UNSELECTED):
+            parts.append(text.removeprefix(UNSELECTED))
+        elif text.endswith(ONLY_RPM):
+            packages.append(text)
+        else:
+            others.append(text)
+    if packages and (software := manifest.parts.get("software", {}).get("unsavable")):
+        packages = [f"{', '.join(software)}: {ONLY_RPM}"]
+    if parts:
+        parts = [f"not selected: {', '.join(parts)}"]
+    return [*parts, *packages, *others]
 
 
 def restored_lines(done: Mapping[str, Sequence[Difference]], failed: Mapping[str, Sequence[str]]) -> list[str]:

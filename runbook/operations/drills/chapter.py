@@ -20,6 +20,7 @@ from runbook.operations.drills.observer import INTERVAL, Observer
 from runbook.operations.drills.removal import removal
 from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEOVER, ClusterSnapshot, Scenario, is_lab
 from runbook.operations.operation import Operation, completeness
+from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
 from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import Hosts
@@ -125,7 +126,14 @@ class FailoverDrill(Operation):
         lanes = [ServiceLane(ROLES[role].title, observer.samples[role], scenario.outage(role)) for role in ELECTED]
         self._availability = Availability(lanes, fault)
         canary(self.site, self.mode, self.hosts().approval, active=True)  # without offers no task is replaced
-        return self.check("the cluster is as before", lambda: _comparison(self.site, scenario, lanes), RECOVERY)
+        result = self.check("the cluster is as before", lambda: _comparison(self.site, scenario, lanes), RECOVERY)
+        if result.holds and result.outcome.table is not None:
+            lines = [
+                f"{mark[0]} {subject}: {measure}: {measured} (predicted: at most {predicted})"
+                for subject, measure, predicted, measured, mark in result.outcome.table.itertuples(index=False)
+            ]
+            Conclusion(f"The drill {self._drill} has ended: {result.outcome.text}.", lines).record()
+        return result
 
     @section("3", "Leaders over time")
     def timeline(self) -> Availability | None:

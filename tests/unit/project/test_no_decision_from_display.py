@@ -24,8 +24,13 @@ DISPLAY = re.compile(
 """Expressions whose value is display text, or a list of such texts."""
 EARLIER_FORMATS = ("store/format1.py", "_released/store.py", "records/choices.py")
 """Modules that read earlier manifests and records, which have only sentences. Those can no longer be reworded."""
-CHOOSE_NOTES = ("text.startswith(f'the data of {name} in ')", "text.startswith('the pod ')")
-"""These select the sentences of a manifest that a restore and an export display, and decide nothing else."""
+CHOOSE_NOTES = (
+    "text.startswith(f'the data of {name} in ')",
+    "text.startswith('the pod ')",
+    "text.startswith(UNSELECTED)",
+    "text.endswith(ONLY_RPM)",
+)
+"""These select the sentences of a manifest that a backup, a restore and an export display, and decide nothing else."""
 EXAMINING = {
     *("startswith", "endswith", "contains", "find", "index", "count"),
     *("eq", "ne", "isin", "match", "fullmatch", "search"),
