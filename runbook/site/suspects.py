@@ -34,8 +34,9 @@ def suspects(site: Site, subjects: Collection[str], diffs: Iterable[str], error:
     for value in _values(site, subjects):
         changed = any(diff.sets(value) for diff in changes)
         mentioned = changed and value.is_named_in(error)
-        if value.is_distinctive and value.occurs_in(error) and any(diff.adds(value) for diff in changes):
-            changed = mentioned = True
+        if value.is_distinctive and any(diff.adds(value) for diff in changes):  # perhaps under another name, as a port
+            mentioned = mentioned or value.occurs_in(error)
+            changed = changed or mentioned or value.text.isdecimal()
         place = value.file.problem(value.location, "", "")
         mentioned = mentioned or _has_word(error, re.escape(place.field))
         if changed or mentioned:

@@ -46,7 +46,7 @@ def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
     if record.verbose:
         yield from (Line(log, 2, literal=True) for log in failure.logs if log)
     elif line := evidence(*failure.logs):
-        yield Line(line, 1)
+        yield Line(f"log: {line}", 1)
     if failure.claims:
         yield Line(f"failed check: {_some(record, failure.claims)}", 1)
     yield from (Line(text, 1) for text in _parameters(record, failure.parameters))

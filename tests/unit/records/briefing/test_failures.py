@@ -1,0 +1,197 @@
+"""The failures in a briefing: one entry for each cause, and nothing lost but logs."""
+
+from pathlib import Path
+
+import pytest
+
+from runbook.errors import RERUN, ApplyFailed, DeploymentFailed, ParameterError, Problem, StepFailed
+from runbook.findings import Finding, Findings
+from runbook.records.briefing import failures
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.failure_parts import failure_parts
+from runbook.records.history import OPENED, History, SectionHistory
+from runbook.records.record import all_of, history_of
+from runbook.remote.modes import Mode
+from runbook.site import Site
+from runbook.views.excerpts import evidence
+from runbook.views.lines import plain
+
+SITE = Site.parse(
+    """\
+name: mine
+hosts:
+- name: node1
+  address: 192.0.2.1
+  roles: [zookeeper, mesos_master, mesos_slave, marathon, docker, registry]
+  slave: {flags: {gc_disk_headroom: 20}}
+docker:
+  settings:
+    log-level: warn
+    log-driver: jsonn
+    labels: [north]
+zookeeper: {sync_limit: 6, allow_even: true}
+registry: {port: 8301}
+apps:
+  web: {cmd: sleep 9, cpus: 99}
+mesos: {master: {allow_even: true}}
+""",
+    Path("mine.yml"),
+)
+HOSTS = [{"name": f"node{n}", "address": f"n{n}.example"} for n in range(1, 301)]
+LOG = "starting\nreading\n12:00:01 error: no log driver named 'jsonn'\nlevel=warning failed to load a plugin"
+
+
+def step(host, summary, status="failed", **more):
+    return {"event": "step", "host": host, "step": "service", "status": status, "summary": summary, "diff": "", **more}
+
+
+def of_steps(hint=RERUN, **parts):
+    return ApplyFailed("hosts failed", hint).with_parts("hosts failed", **parts)
+
+
+def parts_of(error, events):
+    history = SectionHistory("5.1", "Docker", Mode.APPLY)
+    for event in events:
+        history.add(event)
+    return failure_parts(error, SITE, [history])
+
+
+def section(error, *events, number="5.1"):
+    entries = [{"event": "section_started", "title": "Docker"}, *events]
+    if error is not None:
+        end = {"event": "section_finished", "outcome": "failed", "seconds": 1}
+        entries.append({**end, "error": str(error), "failure": parts_of(error, events)})
+    return [{**entry, "section": number} for entry in entries]
+
+
+def briefed(entries, verbose=False, **options):
+    opening = {**dict.fromkeys(OPENED), "mode": "apply", "format": 5, "parameters": {"hosts": HOSTS}}
+    entries = [
+        {"event": "record_opened", **opening, "site_file": "mine.yml", "options": {"chapters": "5", **options}},
+        {"event": "chapter_started", "title": "Docker", "mode": "apply"},
+        *entries,
+    ]
+    history = History.of({"time": "2027-01-01T00:00:00Z", "chapter": "5", **entry} for entry in entries)
+    return plain(failures.lines(ShownRecord(Path("outputs/r"), history, verbose=verbose)), 1000)
+
+
+def test_one_cause_on_300_hosts_in_18_sections_is_one_entry():
+    steps = [step(host["name"], f"root@{host['address']}:22 refused\n  hint: start sshd") for host in HOSTS]
+    assert briefed([entry for n in range(18) for entry in section(of_steps(), *steps, number=f"5.{n}")]) == [
+        "✗ all 300 hosts: service: root@n1.example:22 refused (sections 5.0, 5.1, 5.2 and 15 more)",
+        "  hint: start sshd",
+        "  shown for node1; likewise for the others",
+        "To continue: runbook apply --resume outputs/r",
+        "Whole log: runbook record show outputs/r --failed",
+    ]
+
+
+def test_logs_with_another_error_are_another_cause():
+    logs = {"node1": LOG, "node2": LOG.replace(":01", ":07"), "node3": LOG.replace("jsonn", "other")}
+    entries = section(of_steps(), *(step(host, f"restart: {log}", output=log) for host, log in logs.items()))
+    assert briefed(entries)[:3] == [
+        "✗ node1, node2: service: restart failed (section 5.1)",
+        "  log: 12:00:01 error: no log driver named 'jsonn'",
+        "✗ node3: service: restart failed (section 5.1)",
+    ]
+    assert "    reading" in briefed(entries, verbose=True)
+
+
+def test_distinct_problems_are_all_kept():
+    error = ParameterError(Problem(SITE.file, line, "x", "wrong", f"use {line}") for line in range(1, 9))
+    text = "\n".join(briefed(section(error, step("node1", "another cause"))))
+    assert all(line in text for line in [*str(error).splitlines(), "another cause"])
+
+
+def test_host_on_which_a_change_began_is_not_called_unchanged():
+    began = {"event": "change_started", "host": "node1", "steps": ["service", "file"]}
+    skipped = [step(host["name"], "", "skipped") for host in HOSTS]
+    lines = briefed(section(StepFailed("lost"), began, *skipped))
+    assert lines[1:3] == [
+        "  node2, node3, node4 and 296 more: not changed by this section",
+        "section 5.1: started, result unknown: node1: file",
+    ]
+
+
+def test_interruption_is_stated_once_with_its_section():
+    assert briefed([*section(None), {"event": "stopped", "reason": "interrupted by SIGINT"}])[:-1] == [
+        "✗ interrupted by SIGINT (section 5.1)",
+        "To continue: runbook apply --resume outputs/r",
+    ]
+
+
+def test_hint_has_the_command_for_this_record():
+    entries = section(StepFailed("lost", "run `runbook apply --resume RECORD`"))
+    assert briefed(entries, operation="drain")[1] == "  hint: run `runbook operate drain --resume outputs/r`"
+
+
+def test_parameter_replaces_the_advice_to_edit_the_host():
+    findings = Finding("node1", "bad driver", "seen", "edit daemon.json"), Finding("node2", "disk full", "", "clean")
+    error = of_steps().explained(Findings("Docker", findings))
+    written = step("node1", "edit", "changed", diff='+"log-driver": "jsonn"')
+    entries = section(error, written, step("node1", f"restart: {LOG}", output=LOG))
+    assert briefed(entries)[2:-1] == [
+        "  the error mentions docker.settings.log-driver (mine.yml:10)",
+        "✗ node1: bad driver",
+        "  seen",
+        "Then: runbook plan mine.yml --chapters 5",
+    ]
+    assert "✗ node2: disk full" in briefed(entries, verbose=True)
+
+
+def test_failed_deployment_has_its_findings_once():
+    findings = Findings("/web", (Finding("/web", "no slave has room", "it needs 99 cpus", "ask for less"),))
+    error = DeploymentFailed(f"not ended\n{findings}", "roll it back", result=findings)
+    assert briefed(section(error, step("marathon", f"create: {error}", step="app /web", diff="+cpus: 99")))[:-2] == [
+        "✗ marathon: app /web: create: not ended (section 5.1)",
+        "  the error mentions apps.web.cpus (mine.yml:15)",
+        "  hint: roll it back",
+        "✗ /web: no slave has room",
+        "  it needs 99 cpus",
+        "  hint: ask for less",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("diff", "log", "expected"),
+    [
+        ("-syncLimit=5\n+syncLimit=6", "error", {"zookeeper.sync_limit": False}),
+        ("+syncLimit=60", "error in syncLimit", {}),
+        ("+++ /etc/gc_disk_headroom\n+20", "bad --gc_disk_headroom", {"hosts[0].slave.flags.gc_disk_headroom": True}),
+        ("-ports: 8600:5000\n+ports: 8301:5000", "0.0.0.0:8301: in use", {"registry.port": True}),
+        ("-ports: 8600:5000\n+ports: 8301:5000", "", {"registry.port": False}),
+        ('-"log-level": "warn"\n+"log-level": "warn",', "error: log-level", {}),
+        ('+"labels": [\n+  "north"\n+]', "bad attribute format: north", {"docker.settings.labels[0]": True}),
+        ("", "zookeeper.sync_limit: too low", {"zookeeper.sync_limit": True}),
+    ],
+)
+def test_suspected_parameters(diff, log, expected):
+    parts = parts_of(of_steps(logs=(("node1", log),)), [step("node1", "edit", "changed", diff=diff)])
+    assert {item["field"]: item["mentioned"] for item in parts.get("parameters", ())} == expected
+
+
+def test_no_parameter_is_suspected_of_an_unrelated_failure():
+    steps = [step("node1", "edit", "changed", diff="+syncLimit=6"), step("node1", "No space left on device")]
+    assert "parameters" not in parts_of(of_steps(), steps)
+
+
+def test_evidence_is_of_systemd_only_if_the_program_is_silent():
+    status = (
+        "Job for a.service failed.\n* a.service - A\n   Main PID: 7 (code=exited, status=203/EXEC)\n"
+        "Jan 01 17:44:19 node1 systemd[1]: Failed to start A."
+    )
+    assert evidence(status) == "Main PID: 7 (code=exited, status=203/EXEC)"
+    assert evidence("Jan 01 17:44:18 node1 a[7]: bad level", status) == "bad level"
+
+
+@pytest.mark.parametrize("directory", all_of(Path(__file__).parents[3] / "payloads" / "records"), ids=lambda d: d.name)
+def test_records_of_earlier_formats(directory):
+    history = history_of(directory)
+    text = "\n".join(plain(failures.lines(ShownRecord(directory, history)), 1000))
+    assert ("✗" in text) == history.outcome.is_failure
+    assert "✗ cell" not in text.replace("cell timeout", "")
+
+
+def test_evidence_is_neither_a_warning_nor_the_report_of_the_exit():
+    assert evidence("sh: warning: cannot change locale\nit ended at once") == "it ended at once"
+    assert evidence("Caused by: no.Such\nERROR [main:ServiceUtils@42] - Exiting JVM with code 1") == "Caused by: no.Such"
