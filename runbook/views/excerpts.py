@@ -14,9 +14,9 @@ _RELEVANT = re.compile(
     r"|\w(Exception|Error)\b"
     r"|\b(?i:error|fatal|failed|failure|refused|denied|cannot|unable to|out of memory|killed)\b",
 )
-_WARNING = re.compile(r"^W\d{4} |\bWARN(ING)?\b|\bwarning\b", re.IGNORECASE)
-_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info")
-"""Stack frames, usage, and lines of the level INFO."""
+_WARNING = re.compile(r"^W\d{4} |(?<!')\bWARN(ING)?\b", re.IGNORECASE)
+_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info|Exiting JVM with code|Check failure stack trace")
+"""Stack frames, usage, lines of the level INFO, and what ZooKeeper and glog add after any fatal error."""
 _OF_SYSTEMD = re.compile(r'^Job for |^See "systemctl |^\S \S+\.service\b|^TriggeredBy: |^Hint: | systemd\[1\]: ')
 _SYSLOG_PREFIX = re.compile(r"^\w{3} [ \d]\d \d\d:\d\d:\d\d \S+ [^\s:]+: ?")
 
@@ -31,15 +31,19 @@ def evidence(*logs: str) -> str:
     lines = [line for log in logs for line in log.splitlines() if line.strip()]
     own = notable(_SYSLOG_PREFIX.sub("", line) for line in lines if not _OF_SYSTEMD.search(line))
     exits = [line for line in lines if "code=" in line and "status=0" not in line]
-    return _SYSLOG_PREFIX.sub("", "".join(relevant(own or exits or lines, 1))).strip()
+    candidates = _errors(own) or own or exits or lines or [""]
+    return _SYSLOG_PREFIX.sub("", candidates[-1]).strip()
+
+
+def _errors(lines: list[str]) -> list[str]:
+    """Return the lines that report an error. Many a warning has the word `failed` too."""
+    return [line for line in lines if _RELEVANT.search(line) and not _WARNING.search(line)]
 
 
 def relevant(lines: list[str], most: int = SHORT) -> list[str]:
     """Return the last lines that report an error, else those with a warning, else the last lines: at most `most`."""
-    errors = [line for line in lines if _RELEVANT.search(line)]
     warnings = [line for line in lines if _WARNING.search(line)]
-    severe = [line for line in errors if not _WARNING.search(line)]  # many a warning has the word `failed`
-    return (severe or errors or warnings or lines)[-most:]
+    return (_errors(lines) or warnings or lines)[-most:]
 
 
 def excerpt_html(text: object) -> str:

@@ -209,7 +209,7 @@ def test_a_parameter_file_that_is_edited_during_a_rollout_ends_it(cluster: Clust
 def test_the_cell_timeout_limits_silence_not_work(cluster: Cluster) -> None:
     cluster.write("chapter.work(7)", "import time\n\ntime.sleep(600)")
     applied = cluster.run("--mode", "apply", "--cell-timeout", "5")
-    assert applied.endings == [("died", "cell 6 (import time): cell timeout: no sign of life for 5 s")]
+    assert applied.endings == [("died", "cell timeout: no sign of life for 5 s")]
 
 
 # on a terminal

@@ -59,7 +59,7 @@ ENDINGS: dict[str, tuple[str, str | None, dict[str, str]]] = {
     ),
     "leaves_by_sys_exit": (
         "died",
-        "cell 6 (chapter.leave()): sys.exit(0)",
+        "section 1.7: sys.exit(0)",
         {"chapter.leave()": "failed", "chapter.change()": "not run", "chapter.finish()": "not run"},
     ),
     "never_finishes": (
@@ -138,9 +138,9 @@ def test_chapter_ends_with_its_true_reason_and_cell_states(verified: Rollout, na
 
 def test_command_prints_failures_and_drift(verified: Rollout) -> None:
     lines = verified.result.stdout.splitlines()
-    assert "chapter 1 Practice: failed: section 1.5: node1: /etc/conf: exit status 1" in lines
-    assert "chapter 1 Practice: failed: section 1.4: one leader: node1 leads" in lines
-    assert "chapter 1 Practice: died: cell 6 (import os): kernel killed by signal 9 (SIGKILL)" in lines
+    assert "✗ node1: /etc/conf: exit status 1 (section 1.5)" in lines
+    assert "✗ node1 leads (section 1.4)" in lines
+    assert "✗ kernel killed by signal 9 (SIGKILL) (chapter 1 Practice)" in lines
     assert "section 1.3: drift: node1: /etc/conf:4: conf" in lines
     assert lines[-2].endswith("checks, 1 not evaluated")
 

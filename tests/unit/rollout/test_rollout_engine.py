@@ -116,8 +116,7 @@ def test_crashed_interpreter_is_the_reason(notebook: nbformat.NotebookNode) -> N
     with pytest.raises(RuntimeError, match="Kernel died"):
         RunbookEngine.execute_notebook(notebook, "python3", progress_bar=False)
     reason = notebook.metadata.papermill.stopped
-    cell = "cell 3 (import faulthandler; faulthandler._sigsegv())"
-    assert reason.startswith(f"{cell}: kernel killed by signal 11 (SIGSEGV)")
+    assert reason.startswith("kernel killed by signal 11 (SIGSEGV)")
 
 
 def test_cell_that_runs_out_of_time_is_the_reason(notebook: nbformat.NotebookNode) -> None:
@@ -125,7 +124,7 @@ def test_cell_that_runs_out_of_time_is_the_reason(notebook: nbformat.NotebookNod
     notebook.cells.append(new_code_cell("print(a)"))
     with pytest.raises(TimeoutError):
         RunbookEngine.execute_notebook(notebook, "python3", progress_bar=False, execution_timeout=2)
-    reason = "cell 2 (import time; time.sleep(600)): cell timeout: still running after 2 s"
+    reason = "cell timeout: still running after 2 s"
     assert notebook.metadata.papermill.stopped == reason
     assert [cell.metadata.papermill.status for cell in notebook.cells] == ["completed", "failed", "not run"]
 

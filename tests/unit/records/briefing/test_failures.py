@@ -194,4 +194,6 @@ def test_records_of_earlier_formats(directory):
 
 def test_evidence_is_neither_a_warning_nor_the_report_of_the_exit():
     assert evidence("sh: warning: cannot change locale\nit ended at once") == "it ended at once"
-    assert evidence("Caused by: no.Such\nERROR [main:ServiceUtils@42] - Exiting JVM with code 1") == "Caused by: no.Such"
+    assert (
+        evidence("Caused by: no.Such\nERROR [main:ServiceUtils@42] - Exiting JVM with code 1") == "Caused by: no.Such"
+    )
