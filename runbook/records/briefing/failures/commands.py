@@ -22,7 +22,7 @@ def filled(record: ShownRecord, hint: str) -> str:
 def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
     """Return the line with the command to run after the hints were followed; empty if the record shows none."""
     history = record.history
-    if not history.options or any("--resume RECORD" in failure.hint for failure in failures):
+    if not history.options or any("--resume RECORD" in hint for failure in failures for hint in failure.hints):
         return ""
     if history.awaits_rollback:
         return f"To complete the rollback: {_resume(record)}"

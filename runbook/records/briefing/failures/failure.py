@@ -15,6 +15,7 @@ class Failure:
     steps: the labels of the failed steps. claims: the names of the failed checks.
     logs: what programs printed on the first of the `hosts`.
     state: pairs of a host and what became of it. parameters: as `runbook.site.suspects.Suspect`.
+    error_hints: those of the errors that ended its sections, such as the way on after a rollback.
     command: the next command of a finding, with its place.
     varies: whether the texts of the other hosts differ from these, as in a name or an address.
     """
@@ -28,9 +29,16 @@ class Failure:
     logs: list[str] = field(default_factory=list)
     state: list[tuple[str, str]] = field(default_factory=list)
     parameters: list[Entry] = field(default_factory=list)
+    error_hints: list[str] = field(default_factory=list)
     gate: Entry | None = None
     command: str = ""
     varies: bool = False
+
+    @property
+    def hints(self) -> list[str]:
+        """All hints, without those that another one contains."""
+        hints = list(dict.fromkeys(filter(None, [self.hint, *self.error_hints])))
+        return [hint for hint in hints if not any(hint in other for other in hints if other != hint)]
 
     def absorb(self, other: Failure) -> None:
         """Add another occurrence of the same cause. The hint of a step is more precise than that of a check."""
@@ -43,5 +51,6 @@ class Failure:
         self.places += other.places
         self.steps += other.steps
         self.claims += other.claims
+        self.error_hints += other.error_hints
         self.state += other.state
         self.parameters += other.parameters

@@ -158,7 +158,7 @@ def _add_parts(section: SectionHistory, failures: Sequence[Failure]) -> None:
             text = text.replace(log, evidence(log))
         last.state.append((item["host"], text))
     last.parameters += parts.get("parameters", ())
-    last.hint = _specific(parts.get("hint")) or last.hint
+    last.error_hints.append(_specific(parts.get("hint")))
 
 
 def _unchanged(chapter: ChapterHistory, section: SectionHistory, hosts: set[str]) -> list[tuple[str, str]]:

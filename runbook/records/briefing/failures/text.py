@@ -52,8 +52,7 @@ def _entry(record: ShownRecord, failure: Failure) -> Iterator[Line]:
     yield from (Line(text, 1) for text in _parameters(record, failure.parameters))
     for text, hosts in _by_text(failure.state).items():
         yield Line(f"{record.hosts(hosts)}: {text}", 1)
-    if failure.hint:
-        yield Line(f"hint: {filled(record, failure.hint)}", 1)
+    yield from (Line(f"hint: {filled(record, hint)}", 1) for hint in failure.hints)
     if failure.command:
         yield Line(failure.command, 1, literal=True)
     if failure.varies:

@@ -197,3 +197,11 @@ def test_evidence_is_neither_a_warning_nor_the_report_of_the_exit():
     assert (
         evidence("Caused by: no.Such\nERROR [main:ServiceUtils@42] - Exiting JVM with code 1") == "Caused by: no.Such"
     )
+
+
+def test_hint_of_the_error_does_not_displace_that_of_a_step():
+    steps = [step(host, "lost\n  hint: start sshd") for host in ("node1", "node2")]
+    assert briefed(section(of_steps("restore the rest"), *steps))[1:3] == [
+        "  hint: start sshd",
+        "  hint: restore the rest",
+    ]
