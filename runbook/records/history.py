@@ -254,7 +254,7 @@ class History:
         """Of `--retry-failed`: a line for each part of the earlier rollout that is still not done, and the way out."""
         retried = self.inputs.get("retried") or {}
         lines = [f"still unfinished: {part}" for part in retried.get("unfinished", ())]
-        return [*lines, f"to finish it, run: runbook rollout --resume {retried['record']}"] if lines else []
+        return [*lines, f"to finish it, run: runbook apply --resume {retried['record']}"] if lines else []
 
     @property
     def hosts(self) -> list[str]:

@@ -27,8 +27,11 @@ def notable(lines: Iterable[str]) -> list[str]:
 
 
 def evidence(*logs: str) -> str:
-    """Return the line that best shows why a program failed: its own last error, or else what systemd has reported."""
-    lines = [line for log in logs for line in log.splitlines() if line.strip()]
+    """Return the line that best shows why a program failed: its own last error, or else what systemd has reported.
+
+    It is empty if there are only warnings, which a program that works logs too.
+    """
+    lines = [line for log in logs for line in log.splitlines() if line.strip() and not _WARNING.search(line)]
     own = notable(_SYSLOG_PREFIX.sub("", line) for line in lines if not _OF_SYSTEMD.search(line))
     exits = [line for line in lines if "code=" in line and "status=0" not in line]
     candidates = _errors(own) or own or exits or lines or [""]

@@ -136,7 +136,7 @@ def test_retry_says_what_is_unfinished_and_resume_finishes_it() -> None:
     retried = invoke("--retry-failed", str(failed_again.directory))
     assert retried.result.exit_code == 0, retried.result.output
     assert "still unfinished: chapter 2, not started" in retried.result.stdout
-    assert f"to finish it, run: runbook rollout --resume {failed.directory}" in retried.result.stdout
+    assert f"to finish it, run: runbook apply --resume {failed.directory}" in retried.result.stdout
 
     resumed = invoke("--resume", str(failed.directory))
     assert resumed.result.exit_code == 0, resumed.result.output
