@@ -326,7 +326,8 @@ def test_each_error_of_an_operation_is_printed_once(survey: None, mode: str, err
     )
     Path("own/survey.py").write_text(text.replace("DriftFound", "StepFailed"))
     output = run(f"operate survey {SITE} --mode {mode}", 1).output
-    assert [output.count(message) for message in ("the handle is missing", error, "mend it")] == [1, 1, 1], output
+    messages = "the handle is missing", error.removeprefix("node1: "), "mend it"
+    assert [output.count(message) for message in messages] == [1, 1, 1], output
 
 
 def test_json_has_the_errors_that_the_progress_leaves_out(survey: None) -> None:

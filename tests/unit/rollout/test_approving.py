@@ -128,7 +128,7 @@ def test_a_reviewed_plan_approves_exactly_what_it_showed(cluster: Cluster) -> No
         assert (result.exit_code, sorted((cluster.directory / "outputs").iterdir())) == (2, records)
         return result.output
 
-    assert "not the record of a command with --mode plan" in refusal("--plan", applied.directory)
+    assert "not the record of a plan" in refusal("--plan", applied.directory)
     assert "was made without --hosts" in refusal("--plan", plan.directory, "--hosts", "node1")
     cluster.write(*CELLS, number=1)
     assert "01_gated.ipynb: not as in the plan" in refusal("--plan", plan.directory)

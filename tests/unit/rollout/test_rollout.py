@@ -141,7 +141,7 @@ def test_command_prints_failures_and_drift(verified: Rollout) -> None:
     assert "✗ node1: /etc/conf: exit status 1 (section 1.5)" in lines
     assert "✗ node1 leads (section 1.4)" in lines
     assert "✗ kernel killed by signal 9 (SIGKILL) (chapter 1 Practice)" in lines
-    assert "section 1.3: drift: node1: /etc/conf:4: conf" in lines
+    assert "Practice (1.3): drift on node1" in lines
     assert lines[-2].endswith("checks, 1 not evaluated")
 
 
