@@ -27,7 +27,7 @@ from runbook.remote.ssh.shell import quote
 from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
-from runbook.wording import plural
+from runbook.wording import first, plural
 
 KEPT = 100
 """The number of anchors that the znode keeps."""
@@ -71,9 +71,11 @@ def publish(site: Site, lock: SiteLock | None, directory: Path, history: History
                 _add(client, _path(site), anchor)
     except (KazooException, KazooTimeoutError, SecretError) as error:
         note(f"{directory.name}: could not write its hash to ZooKeeper: {type(error).__name__} {error}".rstrip())
-    if changed:
-        for host, problem in log(site, changed, anchor).items():
-            note(f"{directory.name}: could not write its hash to the system log of {host}: {problem}")
+    if changed and (problems := log(site, changed, anchor)):
+        hosts = list(problems)
+        example = f"on {hosts[0]}: " if len(hosts) > 1 else ""
+        place = f"the system log of {first(hosts, 5)}"
+        note(f"{directory.name}: could not write its hash to {place}: {example}{problems[hosts[0]]}")
 
 
 def compare(site: Site, outputs: Path, everywhere: bool = False) -> list[str]:

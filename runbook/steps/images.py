@@ -272,9 +272,11 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     images = {step for host in hosts.selected() for step in of_host(host) if isinstance(step, Image)}
     if lacking := sorted({f"{image.tag} ({image.file})" for image in images if image.without_archive}):
         text = f"only the tag is verified of {', '.join(lacking)}: the archive is missing, or has another SHA-256"
-        check("the images are those of their archives", lambda: CheckOutcome.not_evaluated(text), mode=hosts.mode)
+        never_had_one = all(image.sha256 == UNKNOWN_SHA256 for image in images if image.without_archive)
+        outcome = CheckOutcome.not_evaluated(text, routine=never_had_one)
+        check("the images are those of their archives", lambda: outcome, mode=hosts.mode)
         # A part of the desired state is left out, so the record must not attest that there is no drift.
-        StepResult("archives", "ids of the images", Status.SKIPPED, text).record()
+        StepResult("archives", "ids of the images", Status.SKIPPED, text, routine=never_had_one).record()
     return hosts.apply(of_host, name=name, deadline=UPLOAD_DEADLINE)
 
 

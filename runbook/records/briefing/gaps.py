@@ -34,15 +34,22 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 
 def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
     """Yield the checks that fail in a plan, and do not fail it. Beside a change in their chapter, that is no alarm."""
-    for chapter, section in record.sections:
-        for check in section.checks:
-            if outcomes.verdict(check) is not Verdict.FAILS or outcomes.of_event(check, section.mode).is_failure:
-                continue
-            if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
-                evidence = textwrap.shorten(check["evidence"], REASON_WIDTH, placeholder=" …")
-                yield Line(f"currently ({section.number}): {evidence}")
-            else:
-                yield Line(f"⚠ does not hold ({section.number}): {outcomes.describe(check)}", style="yellow")
+    unmet = [
+        (chapter, check)
+        for chapter, section in record.sections
+        for check in section.checks
+        if outcomes.verdict(check) is Verdict.FAILS and not outcomes.of_event(check, section.mode).is_failure
+    ]
+    if unmet and record.history.outcome.is_failure and not record.verbose:  # mostly they follow from its cause
+        numbers = (check["section"] or chapter.number for chapter, check in unmet)
+        yield Line(f"⚠ checks do not hold in {named('section', numbers)} (--verbose shows why)", style="yellow")
+        return
+    for chapter, check in unmet:
+        place = check["section"] or chapter.title
+        if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
+            yield Line(f"currently ({place}): {textwrap.shorten(check['evidence'], REASON_WIDTH, placeholder=' …')}")
+        else:
+            yield Line(f"⚠ does not hold ({place}): {outcomes.describe(check)}", style="yellow")
 
 
 def _is_routine(event: Entry) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 
 from runbook.outcomes import Outcome
@@ -10,8 +9,6 @@ from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import expected_gates
 from runbook.remote.modes import Mode
 from runbook.views.lines import Line
-
-_SCOPE = ("chapters", "from", "to", "hosts")
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
@@ -24,6 +21,4 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         command = f"operate {history.operation} --mode apply" if history.operation else "apply"
         yield Line(f"To apply this plan: runbook {command} --plan {record.argument}", style="bold", literal=True)
     elif history.mode is Mode.VERIFY and history.outcome is Outcome.DRIFT and not history.operation:
-        scope = [f"--{name} {shlex.quote(history.options[name])}" for name in _SCOPE if history.options.get(name)]
-        command = " ".join(["runbook plan", record.site_argument, *scope])
-        yield Line(f"To plan the repair: {command}", style="bold", literal=True)
+        yield Line(f"To plan the repair: {record.command(Mode.PLAN)}", style="bold", literal=True)

@@ -10,11 +10,13 @@ from pathlib import Path
 
 from runbook import outcomes
 from runbook.records.history import ChapterHistory, History, SectionHistory
+from runbook.remote.modes import Mode
 from runbook.views.tables import WIDEST
 from runbook.wording import first
 
 NAMED = 5
 """Maximum number of hosts that a line names."""
+_SELECTION = ("chapters", "from", "to", "hosts")
 
 
 @dataclass(frozen=True)
@@ -43,6 +45,15 @@ class ShownRecord:
         if not self.directory.is_absolute() and file.is_relative_to(Path.cwd()):
             file = file.relative_to(Path.cwd())
         return shlex.quote(str(file))
+
+    def command(self, mode: Mode) -> str:
+        """Return the command that runs the same chapters on the same hosts, in this mode."""
+        options = self.history.options
+        words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
+        # The option makes a plan, and so its apply, repeat the drills. A verify has not asked for that.
+        if options.get("active_checks") and (self.history.mode, mode) != (Mode.VERIFY, Mode.PLAN):
+            words.append("--active-checks")
+        return " ".join([f"runbook {mode}", self.site_argument, *words])
 
     def hosts(self, names: Iterable[str]) -> str:
         """Name these hosts in the order of the parameter file; unless `verbose`, as `name_hosts` does."""

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Sequence
 
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
 from runbook.remote.modes import Mode
-
-_SELECTION = ("chapters", "from", "to", "hosts")
 
 
 def filled(record: ShownRecord, hint: str) -> str:
@@ -28,12 +25,14 @@ def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
         return f"To complete the rollback: {_resume(record)}"
     if history.operation:  # its hints tell whether it may be repeated
         return ""
+    if history.mode is Mode.VERIFY and history.counts["would_change"]:
+        return f"To plan the repair: {record.command(Mode.PLAN)}"
     if history.mode is not Mode.APPLY:
-        return f"Then: {_again(record, history.mode)}"
+        return f"Then: {record.command(history.mode)}"
     gates = [failure.gate["name"] for failure in failures if failure.gate]
     was_rolled_back = history.rolled_back_in == len(history.attempts)
     if was_rolled_back or any(failure.parameters for failure in failures) or (gates and history.inputs.get("plan")):
-        return f"Then: {_again(record, Mode.PLAN)}"
+        return f"Then: {record.command(Mode.PLAN)}"
     if gates:
         return f"To approve: {_resume(record)}{_approving(record, gates)}"
     return f"To continue: {_resume(record)}"
@@ -52,11 +51,3 @@ def _approving(record: ShownRecord, gates: Sequence[str]) -> str:
     if history.opened["parameters"].get("require_reason"):
         options += " --reason TEXT"
     return options
-
-
-def _again(record: ShownRecord, mode: Mode) -> str:
-    options = record.history.options
-    words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
-    if options.get("active_checks"):
-        words.append("--active-checks")
-    return " ".join([f"runbook {mode}", record.site_argument, *words])
