@@ -23,7 +23,7 @@ from runbook.remote.gates.limit import UNPLANNED, ProposedChange
 from runbook.remote.gates.request import RECORDED, DiffHashes, GateAnswer, GateRequest
 from runbook.remote.gates.rounds import cleared
 from runbook.remote.modes import Mode
-from runbook.site import GATES, ApprovalParameters, Site
+from runbook.site import GATES, ApprovalParameters, Role, Site
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -34,7 +34,7 @@ WITHOUT_OUTAGE = frozenset({"abdicate-marathon", "collect-garbage", "delete-tag"
 """The gates whose changes end no task before it is replaced, and stop no daemon. Any other may cause an outage."""
 ROLLING = frozenset({"activate-foreign-flags", "change-setting", "drop-settings", "upgrade"})
 """The gates of restarts on one host at a time. If such a restart ends tasks, it has another gate as well."""
-_REDUNDANT = {"zookeeper": 3, "mesos_master": 3, "marathon": 2}
+_REDUNDANT: Mapping[Role, int] = {"zookeeper": 3, "mesos_master": 3, "marathon": 2}
 """The number of hosts with which a service outlasts the restart of one."""
 
 Plan = TypeVar("Plan")
