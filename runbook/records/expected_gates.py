@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from runbook.records.journal import Entry
@@ -21,11 +21,6 @@ class ExpectedApproval:
     @property
     def is_outage(self) -> bool:
         return any(map(is_outage, self.gates))
-
-    @property
-    def may_move_tasks(self) -> bool:
-        """Whether tasks end whose successors may start on a host that is changed later."""
-        return any(app.is_share or not app.name for app in self.cost.apps)
 
     @property
     def heading(self) -> str:
@@ -54,3 +49,10 @@ def expected_approvals(sections: Iterable[SectionHistory]) -> list[ExpectedAppro
         key = gate["chapter"], gate.get("section", ""), repr(cost)
         approvals.setdefault(key, ExpectedApproval(cost, [])).gates.append(gate)
     return sorted(approvals.values(), key=lambda approval: not approval.is_outage)
+
+
+def may_ask_again(approvals: Sequence[ExpectedApproval]) -> bool:
+    """Return whether tasks end whose successors may start on a host that is changed later."""
+    hosts = {host for approval in approvals for gate in approval.gates for host in gate.get("hosts", ())}
+    ends_tasks = any(app.is_share or not app.name for approval in approvals for app in approval.cost.apps)
+    return ends_tasks and len(hosts) > 1

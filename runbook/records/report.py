@@ -14,7 +14,7 @@ from pathlib import Path
 from runbook import outcomes
 from runbook.records import templates
 from runbook.records.coverage import Coverage
-from runbook.records.expected_gates import expected_approvals
+from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.filtering import Filtering
 from runbook.records.grouping import alike, diff_lines, is_notable
 from runbook.records.history import UNKNOWN, History, SectionHistory
@@ -42,6 +42,7 @@ def render(directory: Path, history: History) -> str:
         coverage=Coverage.of(history),
         expected=expected_approvals(history.sections),
         cost=lambda gate: CostText(rest="see the table").text(GateCost.recorded(gate)),
+        may_ask_again=may_ask_again,
         further_gates=FURTHER_GATES,
         unknown=UNKNOWN,
         software=sorted({name for versions in history.versions.values() for name in versions}),

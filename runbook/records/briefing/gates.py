@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.expected_gates import expected_approvals
+from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.journal import Entry
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
@@ -21,7 +21,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         yield from _writer(record).lines(approval.cost)
     if approvals and record.history.outcome.is_failure:
         yield Line("This list of gates is incomplete: a part of the plan failed.", style="yellow")
-    elif len(record.history.hosts) > 1 and any(approval.may_move_tasks for approval in approvals):
+    elif may_ask_again(approvals):
         yield Line(FURTHER_GATES, style="dim")
 
 

@@ -100,7 +100,7 @@ class Workload:
     def _affected(self, container: str) -> AffectedTask:
         app, data = self.apps.get(container, ""), self.data.get(container)
         is_task = bool(app) or container.startswith(TASK_PREFIX)
-        fate = "a successor on another host lacks this data" if is_task and data else ""
+        fate = "the data stays on that host" if is_task and data else ""
         name = container if is_task else container.partition(" ")[0]
         return AffectedTask(name, app, (UNKNOWN_DATA,) if data is None else data, fate=fate, is_container=not is_task)
 
