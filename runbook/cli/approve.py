@@ -29,15 +29,22 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
 
     --sign needs --hash as soon as the gate has had more than one plan in the record.
     """
+    import pandas as pd
+
     from runbook.records.approvals import SHORTEST, PendingApproval, command
     from runbook.remote.gates.cost import GateCost
     from runbook.remote.gates.cost_text import CostText
+    from runbook.views.tables import folded
 
     if plan is not None and len(plan) < SHORTEST:
         raise click.BadParameter(f"expected at least {SHORTEST} characters, got {plan!r}", param_hint="'--hash'")
     pending = PendingApproval.find(record, gate, plan)
     content = pending.content
-    echo(f"gate {gate}: {CostText().asking(content['question'], GateCost.recorded(content))}")
+    echo(f"gate {gate}: {content['question']}")
+    if content["table"]:  # the signature covers it, and not the cost
+        echo(folded(pd.DataFrame(content["table"])))
+    if apps := GateCost.recorded(content).apps:
+        echo(f"by app (not signed):\n{CostText().text(GateCost(apps=apps))}")
     echo(f"plan: {content['plan']}")
     if content["reason"]:
         echo(f"reason: {content['reason']}")

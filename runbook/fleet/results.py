@@ -13,6 +13,7 @@ from runbook.records import journal, record
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import History
+from runbook.records.section_history import describe_gate, expected_gates
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
 """The states of a site besides the outcomes of records. `unhealthy`: the run ended well, the cluster works worse."""
@@ -29,7 +30,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     record, sha256: the name of its record and the SHA-256 of its `record.json`, if it was fetched intact.
     changed, differing: the number of steps that changed something, and of those that found a difference and left it.
     causes: what differs or does not hold, without the names of hosts, so that sites can be grouped by it.
-    gates: those that a plan foresees.
+    gates: those that a plan foresees, each in one line. costs: the same for people, with the apps.
     limits: what qualifies the outcome: skipped sections, a scope, changes without a result.
     versions: the versions of each program on its hosts.
     findings: all that `check` found, each with its hint.
@@ -49,6 +50,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
     versions: dict[str, list[str]] = {}
     findings: tuple[str, ...] = ()
     change_started: bool = False
+    costs: tuple[str, ...] = ()
 
     @classmethod
     def unknown(cls, reason: str) -> SiteResult:
@@ -78,7 +80,8 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             changed=counts["changed"],
             differing=counts["would_change"] + counts.get("may_change", 0),
             causes=tuple(dict.fromkeys(_causes(history, directory))),
-            gates=tuple(map(str, expected_approvals(history.sections))),
+            gates=tuple(map(describe_gate, expected_gates(history.sections))),
+            costs=tuple(map(str, expected_approvals(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),
             versions={program: sorted(values) for program, values in versions.items()},
             change_started=history.outcome.is_failure and _has_started_change(directory),

@@ -119,7 +119,7 @@ def _findings(history: FleetHistory, directory: Path) -> Iterator[str]:
         yield f"and {len(causes) - MOST_CAUSES:,} more causes: see {directory / 'report.html'}"
     ended = {state.site.name: state.result for state in history.included if state.result}
     yield from _grouped((name, result.reason) for name, result in ended.items() if result.is_error)
-    if gates := [(name, gate) for name, result in ended.items() for gate in result.gates]:
+    if gates := [(name, gate) for name, result in ended.items() for gate in result.costs or result.gates]:
         yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
         yield from (f"  {line}" for text in _grouped(gates) for line in text.split("\n"))
         if failed := [name for name, result in ended.items() if result.is_error]:

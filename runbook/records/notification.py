@@ -107,7 +107,7 @@ def _mail(addresses: str, directory: Path, outcome: str) -> bytes:
 
 def _briefing(directory: Path) -> list[str]:
     """Return the briefing on a record. One that cannot be read must not keep the alarm from being sent."""
-    from runbook.records import journal, record
+    from runbook.records import record
     from runbook.records.briefing.shown import ShownRecord
     from runbook.records.briefing.whole import briefing
     from runbook.views.lines import plain
@@ -115,7 +115,7 @@ def _briefing(directory: Path) -> list[str]:
     try:
         shown = ShownRecord(directory, record.history_of(directory))
         return plain(briefing(shown), shown.width)
-    except (RecordError, OSError, *journal.MALFORMED) as error:
+    except (RecordError, OSError) as error:
         return [f"the record cannot be shown: {error}"]
 
 

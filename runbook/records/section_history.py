@@ -150,6 +150,13 @@ def expected_gates(sections: Iterable[SectionHistory]) -> list[Entry]:
     return sorted(gates, key=lambda gate: not gate.get("outage"))
 
 
+def describe_gate(gate: Entry) -> str:
+    """Return one of the `expected_gates` as a line: its name, its section, whether it is an outage, its question."""
+    outage = ", OUTAGE" if gate["outage"] else ""
+    approvers = f", {gate['approvers']} approvers" if "approvers" in gate else ""
+    return f"{gate['name']} in {gate['section']}{outage}{approvers}: {gate['question']}"
+
+
 def last_runs(sections: Iterable[SectionHistory]) -> list[SectionHistory]:
     """Return the runs that decide the outcome of a chapter. A run takes the place of an earlier one of the same call.
 

@@ -30,6 +30,7 @@ class StepResult:
 
     `uncertain`: in a plan, only the apply can tell whether the step changes anything.
     `routine`: every such run skips the step, so the terminal need not give the reason.
+    `lists_tasks`: in a plan, the diff lists the tasks that its gate sums up.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
     """
@@ -42,6 +43,7 @@ class StepResult:
     seconds: float = 0.0
     uncertain: bool = field(default=False, kw_only=True)
     routine: bool = field(default=False, kw_only=True, compare=False)
+    lists_tasks: bool = field(default=False, kw_only=True, repr=False, compare=False)
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     output: str = field(default="", kw_only=True, repr=False, compare=False)
     attempted: str = field(default="", kw_only=True, repr=False, compare=False)
@@ -64,7 +66,12 @@ class StepResult:
         masked = replace(self, summary=mask_message(self.summary), diff=masked_diff(self.diff))
         if self.output:
             masked = replace(masked, output=mask_message(self.output), attempted=masked_diff(self.attempted))
-        optional = {"files": self.files, "output": masked.output, "attempted": masked.attempted}
+        optional = {
+            "files": self.files,
+            "lists_tasks": self.lists_tasks,
+            "output": masked.output,
+            "attempted": masked.attempted,
+        }
         emit(event="step", **masked.row(), **{name: value for name, value in optional.items() if value})
         return masked
 

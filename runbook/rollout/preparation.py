@@ -14,6 +14,8 @@ from nbformat import NotebookNode
 
 from runbook import own
 from runbook.errors import ParameterError, Problem
+from runbook.events import Note
+from runbook.remote.modes import Mode
 from runbook.rollout import anchors, loaded, notebooks, own_code
 from runbook.rollout.approvals.last_plan import terminal_name
 from runbook.rollout.masking import register_secrets
@@ -74,13 +76,16 @@ def prepare(request: RolloutRequest) -> Preparation:
     _validate(request, site, choice)
     register_secrets(site)
     digests, terms = _hash_sources(request, site, list(choice.spans))
+    mismatches = [
+        Note.warning(text, at_once=request.mode is Mode.APPLY) for text in anchors.compare(site, request.outputs)
+    ]
     return Preparation(
         site=site,
         notebooks=choice.pending,
         scopes={notebook: _scope(request, notebook, choice.spans[notebook]) for notebook in choice.pending},
         terms=terms,
         inputs=_inputs(request, site, choice, digests),
-        notes=[*anchors.compare(site, request.outputs), *_notes(request, choice)],
+        notes=[*mismatches, *_notes(request, choice)],
     )
 
 
@@ -164,7 +169,7 @@ def _inputs(request: RolloutRequest, site: Site, choice: _NotebookChoice, digest
 
 def _notes(request: RolloutRequest, choice: _NotebookChoice) -> list[str]:
     if request.resumed is not None:  # the first attempt has noted the idle chapters
-        return request.resumed.notes
+        return [Note.detail(text, at_once=True) for text in request.resumed.notes]
     return [
         f"chapter {notebook.number} {notebook.name} is left out: {problems[0].message}"
         for notebook, problems in choice.idle.items()

@@ -33,6 +33,8 @@ from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
 from runbook.outcomes import Outcome
 from runbook.paths import from_notebook
 from runbook.records import files, journal, record
+from runbook.records.briefing import changes, failures
+from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
@@ -53,6 +55,7 @@ from runbook.rollout.resuming.left_out import note_left_out
 from runbook.rollout.side_by_side import Lanes, independent, is_shipped
 from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data
+from runbook.views.lines import fitted
 from runbook.views.terminal import SafeConsole
 
 CLOSING = (
@@ -148,9 +151,20 @@ class _Rollout:
             left_out = [] if self.request.operation else note_left_out(self.prepared.site, self.recording)
         finally:
             _hold_signals()  # closing the record must not be interrupted
-            self.recording.close()
+            self._close()
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
+
+    def _close(self) -> None:
+        """Close the record. If that fails, as on a full disk, no briefing follows: show what the journal has."""
+        try:
+            self.recording.close()
+        except RecordError:
+            with contextlib.suppress(RecordError):  # the first error is the one to report
+                shown = ShownRecord(self.directory, record.history_of(self.directory))
+                for text in fitted([*changes.lines(shown), *failures.lines(shown)], self.console.width):
+                    self.console.print(text, soft_wrap=True)
+            raise
 
     def _showing_progress(self) -> contextlib.AbstractContextManager[progress.ProgressServer]:
         return progress.shown(

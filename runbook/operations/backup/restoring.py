@@ -334,10 +334,9 @@ class Restore(Operation):
     def _record_conclusion(self, run: RestoreRun, verdict: Sequence[str]) -> None:
         commands = list(map(self._undo_command, run.undo.steps))
         if commands:
-            verdict = [
-                *verdict,
-                "To undo it, which discards what was written since, plan this, then add `--mode apply`:",
-            ]
+            what = "this" if len(commands) == 1 else "each of these in this order"
+            undoing = f"To undo it, which discards what was written since, plan {what}, then add `--mode apply`:"
+            verdict = [*verdict, undoing]
         lines = [*self._heading, *restored_lines(run.done, run.failed)]
         has_ended = len(run.failed) == len(run.parts)
         Conclusion("\n".join(verdict), lines, commands, covers_changes=has_ended).record()

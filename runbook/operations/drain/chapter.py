@@ -273,6 +273,9 @@ class DrainSlaves(SlaveOperation):
         caption = f"{plural(len(moves), 'task')}, {interrupted} interrupted"
         if unlisted := [host.name for host in self.arguments.hosts if placement.slave_id(host.name) is None]:
             caption += f"; not included, because the leader does not list them: {', '.join(unlisted)}"
+            emit_note(
+                Note.warning(f"the forecast lacks the tasks of {', '.join(unlisted)}: the leader lists no such slave")
+            )
         return Table(moves_table(moves), caption, states=("effect",))
 
     @section("2", "Drain, one slave at a time")

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
-from runbook.records.coverage import REASON_WIDTH, Coverage, named
+from runbook.records.coverage import Coverage, named
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
 from runbook.records.journal import Entry
 from runbook.remote.engine.targets import NOT_SELECTED
@@ -47,9 +46,20 @@ def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
     for chapter, check in unmet:
         place = check["section"] or chapter.title
         if chapter.outcome is Outcome.WOULD_CHANGE and not record.verbose:
-            yield Line(f"currently ({place}): {textwrap.shorten(check['evidence'], REASON_WIDTH, placeholder=' …')}")
+            yield Line(f"check fails now ({place}): {_by_problem(record, check['evidence'])}")
         else:
             yield Line(f"⚠ does not hold ({place}): {outcomes.describe(check)}", style="yellow")
+
+
+def _by_problem(record: ShownRecord, evidence: str) -> str:
+    """Return the whole evidence, with one clause for all hosts that have the same problem."""
+    hosts: dict[str, list[str]] = {}
+    for clause in evidence.split("; "):
+        host, _, problem = clause.partition(": ")
+        if host not in record.history.hosts:
+            return evidence
+        hosts.setdefault(problem, []).append(host)
+    return "; ".join(f"{record.hosts(names)}: {problem}" for problem, names in hosts.items())
 
 
 def _is_routine(event: Entry) -> bool:

@@ -30,7 +30,10 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 def conclusion(record: ShownRecord) -> Iterator[Line]:
     """Yield the verdict of an operation, and its next commands."""
     if concluded := record.history.conclusion:
-        yield from map(_marked, concluded["verdict"].splitlines())
+        verdict = concluded["verdict"]
+        if record.history.outcome.is_failure:  # a later section may have disproved it
+            verdict = verdict.replace(f"{MARKS['ok'].symbol} ", "Reported before the run failed: ")
+        yield from map(_marked, verdict.splitlines())
         yield from (Line(command, 1, literal=True) for command in concluded["commands"])
 
 

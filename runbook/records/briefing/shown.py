@@ -9,6 +9,7 @@ from functools import cached_property
 from pathlib import Path
 
 from runbook import outcomes
+from runbook.paths import upwards
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
 from runbook.views.tables import WIDEST
@@ -50,6 +51,9 @@ class ShownRecord:
         """Return the command that runs the same chapters on the same hosts, in this mode."""
         options = self.history.options
         words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
+        notebooks = options.get("notebooks")
+        if notebooks and Path(notebooks).resolve() != upwards("notebooks").resolve():
+            words.append(f"--notebooks {shlex.quote(notebooks)}")
         # The option makes a plan, and so its apply, repeat the drills. A verify has not asked for that.
         if options.get("active_checks") and (self.history.mode, mode) != (Mode.VERIFY, Mode.PLAN):
             words.append("--active-checks")

@@ -602,6 +602,7 @@ class HostRun:
         result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain)
         if self.mode is Mode.PLAN:
             result = replace(result, files=marks_of_step(run.step, run.state, contents=run.pending is not None))
+            result = replace(result, lists_tasks=run.change is not None and run.change.lists_tasks)
         if run.output and run.attempted:
             result = replace(result, output=run.output, attempted=run.attempted.diff)
         run.result = result.record()

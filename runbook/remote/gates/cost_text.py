@@ -15,7 +15,9 @@ NAMED = 5
 STATELESS = 6
 """Maximum number of lines for apps and containers without data. Those with data always have a line."""
 CONSEQUENCES = 8
-"""Maximum number of consequences in a text that points to the others."""
+"""Maximum number of consequences of steps on hosts, in a text that points to the others."""
+ITEMS = 200
+"""The same for any other gate, whose rows are distinct things such as tables."""
 
 
 def some(names: Sequence[str]) -> str:
@@ -38,7 +40,9 @@ class CostText:
         """Yield the question, the consequences and the apps, indented to follow a heading."""
         if cost.question:
             yield Line(cost.question, 1)
-        yield from self._consequences(cost.consequences, 2 if cost.question else 1)
+            yield from self._consequences(cost.consequences, depth=2, most=ITEMS)
+        else:
+            yield from self._consequences(cost.consequences, depth=1, most=CONSEQUENCES)
         yield from self._apps(cost.apps)
 
     def text(self, cost: GateCost) -> str:
@@ -52,10 +56,10 @@ class CostText:
             question = gate + word + self.hosts(hosts.split(", "))
         return f"{question}\n{self.text(replace(cost, question=''))}".rstrip()
 
-    def _consequences(self, consequences: Sequence[SharedConsequence], depth: int) -> Iterator[Line]:
+    def _consequences(self, consequences: Sequence[SharedConsequence], depth: int, most: int) -> Iterator[Line]:
         shown = consequences
-        if self.rest and not self.verbose and len(consequences) > CONSEQUENCES:
-            shown = consequences[: CONSEQUENCES - 1]
+        if self.rest and not self.verbose and len(consequences) > most:
+            shown = consequences[: most - 1]
         for consequence in shown:
             text, *diff = consequence.text.split("\n")
             yield Line(": ".join(filter(None, [self.hosts(consequence.hosts), text])), depth)
@@ -76,7 +80,15 @@ class CostText:
             others.setdefault(("more container" if app.is_container else "more task", app.fate), []).append(app)
         for (noun, fate), group in others.items():
             count = plural(sum(app.count for app in group), noun)
-            yield Line("; ".join(filter(None, [f"and {count}: {some([app.name for app in group])}", fate])), 2)
+            names = self._names(group)
+            yield Line("; ".join(filter(None, [f"and {count}: {names}", fate])), 2)
+
+    def _names(self, apps: Sequence[AppCost]) -> str:
+        """Name some apps if the text points to the others. Whoever is asked has no other place to look."""
+        names = [app.name for app in apps]
+        if self.rest and len(names) > NAMED:
+            return f"{some(names)} ({self.rest})"
+        return ", ".join(names)
 
     def _app(self, app: AppCost) -> str:
         named = ", ".join if self.verbose else some

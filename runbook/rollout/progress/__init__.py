@@ -12,7 +12,7 @@ from runbook.rollout.progress.board import Board, Screen
 from runbook.rollout.progress.channel import VARIABLE as VARIABLE
 from runbook.rollout.progress.channel import Channel as Channel
 from runbook.rollout.progress.channel import ProgressServer as ProgressServer
-from runbook.rollout.progress.lines import BriefLines, InOrder, urgent_lines, verbose_lines
+from runbook.rollout.progress.lines import BriefLines, InOrder, UrgentLines, verbose_lines
 from runbook.rollout.progress.log import PlainProgress
 
 
@@ -28,7 +28,7 @@ def shown(
     """
     order = InOrder(beside)
     if console.is_terminal and not console.is_dumb_terminal:
-        board = Board(console, describe=verbose_lines if verbose else urgent_lines, order=order)
+        board = Board(console, describe=verbose_lines if verbose else UrgentLines(), order=order)
         with Screen(board) as screen, closing(order), ProgressServer(journal, board, screen.cleared) as listener:
             yield listener
     else:

@@ -20,6 +20,8 @@ LONGEST = 1000
 """Maximum number of characters shown of a step's text: the evidence of a check may be long."""
 SHOWN = ("event", "chapter", "section", "host", "done", "total", "stage")
 """Fields of a progress event that the display uses, besides `step`. Others may be too large for a datagram."""
+PAUSED = "paused"
+"""The event that a view gets before a person is asked. It is in no journal."""
 VARIABLE = "RUNBOOK_PROGRESS"
 """Environment variable that passes the path of a rollout's socket to its Jupyter kernels."""
 
@@ -141,5 +143,6 @@ class ProgressServer:
         """Show what has happened so far, then leave the terminal to the `with` block."""
         with self._showing:
             self._show_entries()
+            self._view.entry({"event": PAUSED})
             with self._cleared():
                 yield

@@ -9,10 +9,12 @@ from functools import partial
 from rich.text import Text
 
 from runbook import outcomes
+from runbook.events import NoteLevel
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import name_hosts
 from runbook.records.journal import Entry
 from runbook.remote.modes import Status, Verdict
+from runbook.rollout.progress.channel import PAUSED
 from runbook.views.marks import MARKS
 from runbook.wording import chapter_ending, chapter_name, duration
 
@@ -23,10 +25,20 @@ Describe = Callable[[Entry], Iterable[Text]]
 """Returns the lines to print when an entry is appended to the journal."""
 
 
-def urgent_lines(entry: Entry) -> Iterator[Text]:
-    """Yield only a note that must be read while the rollout runs."""
-    if entry["event"] == "note" and entry.get("at_once"):
-        yield from verbose_lines(entry)
+class UrgentLines:
+    """Gives a line to the notes that cannot wait for the end: those marked so, and all before a gate's question."""
+
+    def __init__(self) -> None:
+        self._waiting: list[Entry] = []
+
+    def __call__(self, entry: Entry) -> Iterator[Text]:
+        if entry["event"] == PAUSED:
+            while self._waiting:
+                yield from verbose_lines(self._waiting.pop(0))
+        elif entry["event"] == "note" and entry.get("at_once"):
+            yield from verbose_lines(entry)
+        elif entry["event"] == "note" and entry.get("level") != NoteLevel.DETAIL:
+            self._waiting.append(entry)
 
 
 class BriefLines:
@@ -36,17 +48,19 @@ class BriefLines:
         self._hosts = hosts
         self._held: dict[str, list[Entry]] = {}  # by the label of the step
         self._held_since = 0.0
+        self._urgent = UrgentLines()
 
     def __call__(self, entry: Entry) -> Iterator[Text]:
         event = entry["event"]
         if event == "step" and entry["status"] == Status.CHANGED:
             self._hold(entry)
-        if event in ("section_finished", "chapter_finished", "stopped") or time.monotonic() - self._held_since >= HELD:
+        is_break = event in ("section_finished", "chapter_finished", "stopped", PAUSED)
+        if is_break or time.monotonic() - self._held_since >= HELD:
             yield from self._release()
         if event == "chapter_finished":
             outcome = Outcome(entry["outcome"])
             yield coloured(outcome, chapter_ending(entry["chapter"], entry.get("title", ""), outcome))
-        yield from urgent_lines(entry)
+        yield from self._urgent(entry)
 
     def _hold(self, step: Entry) -> None:
         if not self._held:
@@ -94,8 +108,10 @@ def line_of(entry: Entry) -> Text | None:
             return Text(f"    {word}: {outcomes.describe(entry)}")
         case "gate":
             return Text(f"    gate {entry['name']}: {entry['answer']} {entry.get('how', entry['by'])}".rstrip())
+        case "note" if entry.get("level") == NoteLevel.WARNING:
+            return Text(f"⚠ {entry['text']}", style="yellow")
         case "note":
-            return Text(f"note: {entry['text']}", style="yellow")
+            return Text(f"note: {entry['text']}")
         case "stopped":
             return Text(f"stopped: {entry['reason']}", style="bold red")
     return None

@@ -171,7 +171,8 @@ def failed_part(directory: Path, history: History) -> Scope:
 
     Raises RecordError if no host failed, or if the record is that of an operation.
     """
-    hint = f"run: runbook rollout --resume {directory}"
+    command = f"operate {history.operation}" if history.operation else "apply"
+    hint = f"run: runbook {command} --resume {directory}"
     if history.operation:
         raise RecordError(f"{directory}: --retry-failed does not apply to the operation {history.operation}", hint)
     failed = [chapter for chapter in history.chapters if chapter.outcome.is_failure]

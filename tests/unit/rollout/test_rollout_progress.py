@@ -260,3 +260,14 @@ def test_the_board_erases_itself(path):
     up_and_erase = "\x1b[1A\x1b[2K"
     assert output.getvalue().endswith(up_and_erase)
     assert "service zookeeper" not in output.getvalue()
+
+
+@pytest.mark.parametrize("terminal", [True, False])
+def test_a_warning_is_shown_before_a_person_is_asked(path, terminal):
+    output = io.StringIO()
+    console = Console(file=output, force_terminal=terminal, width=100, _environ={"TERM": "xterm"})
+    with progress.shown(path, console, verbose=False) as listener, Journal(path) as file:
+        file.append({"event": "note", "text": "the backup is empty", "level": "warning"})
+        for _ in range(2):
+            with listener.paused():
+                assert output.getvalue().count("⚠ the backup is empty") == 1

@@ -45,9 +45,9 @@ def _resume(record: ShownRecord) -> str:
 
 
 def _approving(record: ShownRecord, gates: Sequence[str]) -> str:
-    """Return the options that approve these gates, and those that the run had approved by name."""
+    """Return the options that approve these gates. No other approval is renewed: its cost is not shown."""
     history = record.history
-    options = "".join(f" --approve {gate}" for gate in dict.fromkeys([*history.options.get("approve", ()), *gates]))
+    options = "".join(f" --approve {gate}" for gate in dict.fromkeys(gates))
     if history.opened["parameters"].get("require_reason"):
         options += " --reason TEXT"
     return options

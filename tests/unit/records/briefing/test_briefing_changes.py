@@ -139,3 +139,38 @@ def test_any_other_gap_has_its_reason(mode):
 def test_a_plan_without_changes_warns_of_a_check_that_fails():
     lines = briefing(check("one leader", False, "two lead"), outcome="ok")
     assert lines == ["⚠ does not hold (2.1): one leader: two lead"]
+
+
+def test_a_check_that_fails_beside_a_change_keeps_all_its_evidence():
+    evidence = "; ".join(f"node{n}: {'down' if n == 300 else 'old flag'}" for n in range(1, 301))
+    lines = briefing(edit(1, "", "1\n"), check("masters work", False, evidence), hosts=300)
+    assert lines[-1] == "check fails now (2.1): node1, node2, node3 and 296 more: old flag; node300: down"
+
+
+def gate(*rows):
+    return {"event": "gate_expected", "name": "g", "question": "drop", "outage": True, "plan": "p", "table": rows}
+
+
+def test_a_list_of_tasks_is_left_to_its_gate():
+    ending = step("node1", "tasks", "would change", "end 1", "-task web.1\n") | {"lists_tasks": True}
+    assert briefing(ending, gate())[1] == "  ○ tasks: see the gate below"
+    assert briefing(ending)[2] == "      -task web.1"
+
+
+def test_a_gate_lists_each_item_that_it_destroys():
+    assert briefing(gate(*({"item": f"table {n}"} for n in range(40))))[-1].strip() == "table 39"
+
+
+def test_the_next_command_keeps_other_notebooks():
+    lines = briefing(edit(1, "1\n", "2\n"), mode="verify", outcome="drift", notebooks="/srv/mine")
+    assert lines[-1].endswith("--notebooks /srv/mine")
+
+
+def test_no_verdict_of_success_follows_a_failure():
+    concluded = {"event": "conclusion", "verdict": "✓ In service", "lines": [], "commands": []}
+    lines = briefing(concluded, later=[check("leader", False, "none")], mode="apply", outcome="failed", operation="o")
+    assert lines[-1] == "Reported before the run failed: In service"
+
+
+def test_an_entry_that_cannot_be_shown_leaves_the_outcome():
+    assert "cannot be summed up" in briefing(gate() | {"cost": {"apps": 1}})[0]
