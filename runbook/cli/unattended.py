@@ -104,7 +104,7 @@ def _run(command: Sequence[str]) -> tuple[int, str]:
     with process, ThreadPoolExecutor(2) as pool:
         printed, errors = pool.map(_passed_on, (process.stdout, process.stderr), (sys.stdout.buffer, sys.stderr.buffer))
     status = process.returncode
-    if status == 0 or any(map(_is_closed_record, printed)):
+    if status == 0 or (printed and _is_closed_record(printed[-1])):
         return status, ""
     ending = f"exited with status {status}"
     if status < 0:

@@ -91,7 +91,8 @@ def _change(record: ShownRecord, change: SharedChange, with_diffs: bool) -> Iter
 def _place(change: SharedChange) -> str:
     """Return the label, with the line of the first difference if that is the same on all hosts."""
     number, *others = {outcomes.first_line(step.get("diff", "")) for step in change.steps}
-    if number is None or others:
+    is_new_file = change.steps[0].get("diff", "").startswith("--- /dev/null")
+    if number is None or others or is_new_file:
         return change.label
     return f"{change.label}:{number}"
 

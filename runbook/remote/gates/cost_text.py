@@ -97,7 +97,7 @@ class CostText:
         elif app.name:
             text = f"{app.name}: {_amount(app)}"
         else:
-            text = f"{plural(app.count, 'task')} of no known app ({named(app.ids)})"
+            text = f"{plural(app.count, 'task')} ({named(app.ids)})"
         if app.hosts:
             text += f" on {self.hosts(app.hosts)}"
         if app.data:

@@ -76,7 +76,7 @@ def test_only_apps_without_data_are_cut() -> None:
 def test_what_is_unknown_is_stated() -> None:
     text = restart(Workload(silent=True), Workload(("mesos-1 (a)",), {"mesos-1 (a)": None}), running(web=())).text
     assert "Docker runs but does not answer, so they cannot be listed" in text
-    assert "1 task of no known app (mesos-1 (a)) on node2; data in volumes that are unknown" in text
+    assert "1 task (mesos-1 (a)) on node2; data in volumes that are unknown" in text
     assert "/web: 1 task (total unknown) on node3" in text
 
 
