@@ -15,8 +15,11 @@ _RELEVANT = re.compile(
     r"|\b(?i:error|fatal|failed|failure|refused|denied|cannot|unable to|out of memory|killed)\b",
 )
 _WARNING = re.compile(r"^W\d{4} |(?<!')\bWARN(ING)?\b", re.IGNORECASE)
-_ROUTINE = re.compile(r"^\s|^$|^I\d{4} |(^| )INFO |level=info|Exiting JVM with code|Check failure stack trace")
-"""Stack frames, usage, lines of the level INFO, and what ZooKeeper and glog add after any fatal error."""
+_ROUTINE = re.compile(
+    r"^\s|^$|^I\d{4} |(^| )INFO |level=info|Exiting JVM with code|Check failure stack trace"
+    r"|Failed to get event.*transport is closing"
+)
+"""Stack frames, usage, lines of the level INFO, what ZooKeeper and glog add to a fatal error, and Docker to a stop."""
 _OF_SYSTEMD = re.compile(r'^Job for |^See "systemctl |^\S \S+\.service\b|^TriggeredBy: |^Hint: | systemd\[1\]: ')
 _SYSLOG_PREFIX = re.compile(r"^\w{3} [ \d]\d \d\d:\d\d:\d\d \S+ [^\s:]+: ?")
 
