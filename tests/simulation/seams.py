@@ -33,7 +33,6 @@ from runbook.operations.drain import command
 from runbook.remote.engine import fetching
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE
-from runbook.remote.gates import request as gate_request
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import Frame, Piece, Transcript
 from runbook.rollout.recording import Recording
@@ -291,7 +290,6 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         # What only explains or displays something takes most of the time.
         patch.setattr(chapter.Chapter, "_diagnose", _ignore)
         patch.setattr(chapter.Chapter, "_report_causes", _ignore)
-        patch.setattr(gate_request, "folded", lambda frame: "")
         patch.setattr(mesos, "display", _ignore)
         patch.setattr(chapter, "display", _ignore)
         patch.setattr(chapter, "_show", _raise_unexpected)
