@@ -150,4 +150,4 @@ def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monke
             (name, "backups", name) for name in sites
         ]
         planned = home.run("operate", "drain_slaves", *files, "-p", "hosts=node3", *stored)
-        assert "drain-slave in" in planned.stdout
+        assert "drain-slave" in planned.stdout

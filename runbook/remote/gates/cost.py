@@ -98,7 +98,8 @@ def _described(row: Row, *left_out: str) -> str:
     if set(row) == set(STEP_COLUMNS):
         return f"{mask_message(row['step'])}: {mask_message(row['consequence'])}"
     cells = {name: mask_message(cell) for name, cell in row.items() if cell and name not in left_out}
-    return "; ".join(cell if name in _SELF_EVIDENT else f"{name} {cell}" for name, cell in cells.items())
+    texts = (cell if name in _SELF_EVIDENT else f"{name} {cell}" for name, cell in cells.items())
+    return "; ".join(dict.fromkeys(texts))
 
 
 def _by_app(tasks: Iterable[AffectedTask]) -> list[AppCost]:
