@@ -103,9 +103,9 @@ def test_app_of_a_task(task: str, app: str) -> None:
 
 
 def test_a_prompt_has_every_row_and_a_plan_points_to_the_rest() -> None:
-    request = GateRequest("restore-database", "replace", pd.DataFrame({"item": [f"t{n}" for n in range(40)]}))
-    assert len(request.text.splitlines()) == 41
-    assert CostText(rest="there").text(request.shown_cost).endswith("t6\n    and 33 more: there")
+    request = GateRequest("restore-database", "replace", pd.DataFrame({"item": [f"t{n}" for n in range(240)]}))
+    assert len(request.text.splitlines()) == 241
+    assert CostText(rest="there").text(request.shown_cost).endswith("t198\n    and 41 more: there")
 
 
 @pytest.mark.parametrize(
