@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-
-from rich.cells import cell_len
-from rich.text import Text
+from typing import TYPE_CHECKING
 
 from runbook.stdio import VISIBLE
+
+if TYPE_CHECKING:  # the engine imports this module, and rich takes longer than its work on a few hosts
+    from rich.text import Text
 
 INDENT = "  "
 _WORD = re.compile(r"( *)((?:`[^`]*`|[^ ])+)")
@@ -41,6 +42,9 @@ def paragraphs(*blocks: Iterable[Line]) -> list[Line]:
 
 def fitted(lines: Iterable[Line], width: int) -> Iterator[Text]:
     """Yield the lines as they are printed in `width` columns, with control characters as symbols."""
+    from rich.cells import cell_len
+    from rich.text import Text
+
     for line in lines:
         for part in line.text.split("\n"):
             text = (INDENT * line.depth + part).translate(VISIBLE)
@@ -57,6 +61,8 @@ def plain(lines: Iterable[Line], width: int) -> list[str]:
 
 def _wrapped(text: str, width: int) -> Iterator[str]:
     """Break a text between words. Further rows are indented by one more level."""
+    from rich.cells import cell_len
+
     margin = " " * (len(text) - len(text.lstrip(" "))) + INDENT
     row = ""
     for blanks, word in _WORD.findall(text):
