@@ -180,7 +180,10 @@ def show_record(
         return
     console = SafeConsole(highlight=False, soft_wrap=True)
     is_selective = selection != Selection()
-    for line in lines(history, selection) if verbose or is_selective else heading(history):
+    shown = heading(history)
+    if verbose or is_selective:
+        shown = lines(history, selection)
+    for line in shown:
         line.plain = line.plain.translate(VISIBLE)
         console.print(line)
     if not is_selective:

@@ -249,7 +249,7 @@ def _other_sites(site: Site) -> list[str]:
 def _warnings(site: Site) -> Iterator[str]:
     """Yield what works in the operator's terminal, and will not in a unit."""
     if not _notify_of_units(site):
-        yield "nobody is told of a failure: set `notify` in the parameters"
+        yield "failures send no notification: set `notify` in the parameters"
     if others := _other_sites(site):
         yield (
             f"the store also has backups of {', '.join(others)}, and a backup or prune fails while another one runs: "

@@ -122,7 +122,7 @@ def test_a_job_that_is_no_longer_possible_loses_its_units() -> None:
 @pytest.mark.parametrize(
     ("values", "warning"),
     [
-        ({"notify": None}, "nobody is told of a failure"),
+        ({"notify": None}, "failures send no notification"),
         ({"ssh": {}}, "a timer has no SSH agent"),
         ({"ssh": {"key": "../key", "passphrase": "env:PHRASE"}}, "write file:PATH in place of env:PHRASE"),
     ],
