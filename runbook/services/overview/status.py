@@ -2,62 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
 from runbook.causes import ClusterReading, question
 from runbook.causes.diagnosis import Diagnosis, find_causes
 from runbook.causes.reading import PATIENCE
 from runbook.concurrency import run_concurrently
-from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.findings import Severity
-from runbook.secrets import mask
-from runbook.services.marathon.apps import app_id
-from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.completeness import app_state
-from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
-from runbook.services.mesos.election import MasterView, judge_masters
-from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.questions import election, leader_state, master_views
-from runbook.services.overview.daemon_states import (
-    UNKNOWN,
-    failure_state,
-    instance_state,
-    master_state,
-    slave_state,
-)
-from runbook.services.registry.errors import MAKE_WRITABLE
-from runbook.services.registry.questions import is_read_only
-from runbook.services.zookeeper import questions as zookeeper
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.overview.parts import NAMED as NAMED
+from runbook.services.overview.parts import WELL as WELL
+from runbook.services.overview.parts import PartStatus as PartStatus
+from runbook.services.overview.parts import apps_status as apps_status
+from runbook.services.overview.parts import ask_marathon, ask_mesos, ask_registry, ask_zookeeper
+from runbook.services.overview.parts import framework_problem as framework_problem
+from runbook.services.overview.parts import marathon_status as marathon_status
+from runbook.services.overview.parts import masters_status as masters_status
+from runbook.services.overview.parts import slaves_status as slaves_status
+from runbook.services.overview.parts import zookeeper_status as zookeeper_status
 from runbook.site import Role, Site
-from runbook.wording import first, plural
-
-NAMED = 5
-"""How many hosts or apps a summary names."""
-WELL = ("leader", "follower", "observer", "standalone", "standby", "active", "running", "suspended")
-
-
-@dataclass(frozen=True)
-class PartStatus:
-    """One part of the cluster. `warning`: it works with less than it should have. `problem`: it does not work.
-
-    `unknown`: whether it works depends on members that could not be asked; `summary` has the cause.
-    `members`: the state of each host or app, by name. What a service wrote is masked in `summary`.
-    """
-
-    part: str
-    state: Severity
-    summary: str
-    members: Mapping[str, str]
-
-    @property
-    def ill(self) -> dict[str, str]:
-        """The members that are not in a state of normal operation."""
-        return {name: state for name, state in self.members.items() if state not in WELL}
 
 
 @dataclass(frozen=True)
@@ -76,10 +39,10 @@ class ClusterStatus:
         Somebody waits for that, so a daemon counts as silent after `PATIENCE` seconds.
         """
         asks: Mapping[Role, Callable[[ClusterReading], Iterator[PartStatus]]] = {
-            "zookeeper": _ask_zookeeper,
-            "mesos_master": _ask_mesos,
-            "marathon": _ask_marathon,
-            "registry": _ask_registry,
+            "zookeeper": ask_zookeeper,
+            "mesos_master": ask_mesos,
+            "marathon": ask_marathon,
+            "registry": ask_registry,
         }
 
         def ask_role(role: Role) -> list[PartStatus]:
@@ -115,181 +78,3 @@ def _are_well(parts: Iterable[PartStatus]) -> bool:
 @question
 def _diagnosis(cluster: ClusterReading) -> Diagnosis:
     return find_causes(cluster)
-
-
-def _ask_zookeeper(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield zookeeper_status(zookeeper.ensemble(cluster))
-
-
-def _ask_mesos(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield _with_election(masters_status(master_views(cluster), cluster.site.quorum), cluster)
-    if not cluster.site.having("mesos_slave"):
-        return
-    try:
-        yield slaves_status(cluster.site, leader_state(cluster))
-    except ServiceError as error:
-        yield _unknown("slaves", error.message)
-
-
-def _with_election(status: PartStatus, cluster: ClusterReading) -> PartStatus:
-    """Add the problems that `verify` finds in masters that each look well, such as another quorum or leader."""
-    if status.state is not Severity.OK:
-        return status
-    try:
-        findings = judge_masters(master_views(cluster), election(cluster), quorum=cluster.site.quorum)
-    except (SecretError, ServiceError):  # `status` does not require ZooKeeper's credentials
-        return replace(status, summary=f"{status.summary}; their election in ZooKeeper could not be checked")
-    causes = [finding.cause for finding in findings if finding.severity is Severity.PROBLEM]
-    return replace(status, state=Severity.WARNING, summary="; ".join([status.summary, *causes])) if causes else status
-
-
-def _ask_marathon(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield _with_framework(marathon_status(instance_views(cluster)), cluster)
-    try:
-        yield apps_status(listed_apps(cluster), declared_instances(cluster.site))
-    except ServiceError as error:
-        yield _unknown("apps", error.message)
-
-
-def _with_framework(status: PartStatus, cluster: ClusterReading) -> PartStatus:
-    """Add what Mesos reports of the framework. A Marathon that has lost it answers and lists its tasks all the same."""
-    answering = [view for view in instance_views(cluster) if not view.problem]
-    if not answering or not cluster.site.having("mesos_master"):
-        return status
-    try:
-        problem = framework_problem(answering[0].framework_id, leader_state(cluster))
-    except ServiceError:
-        state = Severity.UNKNOWN if status.state is Severity.OK else status.state
-        return replace(status, state=state, summary=f"{status.summary}; its framework in Mesos could not be checked")
-    return replace(status, state=Severity.PROBLEM, summary=f"{status.summary}; {problem}") if problem else status
-
-
-def framework_problem(framework_id: str | None, leader: ClusterState) -> str:
-    """Return what is wrong with Marathon's framework in the state of the leading master; empty if it is active."""
-    if any(item.id == framework_id and item.active for item in leader.frameworks):
-        return ""
-    removed = any(item.id == framework_id for item in leader.completed_frameworks)
-    return "Mesos has removed its framework" if removed else "its framework is not active in Mesos"
-
-
-def _ask_registry(cluster: ClusterReading) -> Iterator[PartStatus]:
-    site = cluster.site
-    host = site.having("registry")[0].name
-    try:
-        refuses_writes = is_read_only(cluster)
-    except ServiceError as error:
-        state = failure_state(error)
-        severity = Severity.UNKNOWN if state == UNKNOWN else Severity.PROBLEM
-        yield PartStatus("registry", severity, mask(error.message), {host: state})
-        return
-    if refuses_writes:
-        summary = f"answers at {site.registry_address}, but is read-only: {MAKE_WRITABLE}"
-        yield PartStatus("registry", Severity.WARNING, summary, {host: "read-only"})
-    else:
-        yield PartStatus("registry", Severity.OK, f"answers at {site.registry_address}", {host: "running"})
-
-
-def zookeeper_status(ensemble: Ensemble) -> PartStatus:
-    """Judge the ensemble by what its members report."""
-    serving = sum(voter.mode in ("leader", "follower", "standalone") for voter in ensemble.voters)
-    modes = {member.host: member.mode for member in ensemble.members}
-    healthy = ("leader", "follower", "observer") if len(modes) > 1 else ("standalone",)
-    count = f"{serving} of {plural(len(ensemble.voters), 'voter')}, quorum {ensemble.majority}"
-    causes = {member.host: member.problem for member in ensemble.members if member.silent}
-    if not ensemble.leaders:  # a member that serves has a leader, whose port a firewall may hide
-        causes = {member.host: member.problem for member in ensemble.unknown}
-    modes |= dict.fromkeys(causes, UNKNOWN)
-    status = _elected("ZooKeeper", [member.host for member in ensemble.leaders], count, modes, healthy)
-    is_led, evidence, _ = ensemble.leadership()
-    if status.state is Severity.OK and not is_led:
-        return replace(status, state=Severity.WARNING, summary=evidence)
-    possible = serving + sum(voter.host in causes for voter in ensemble.voters)
-    return _with_causes(status, causes, may_work=not ensemble.leaders and possible >= ensemble.majority)
-
-
-def masters_status(views: Mapping[str, MasterView | RunbookError], quorum: int) -> PartStatus:
-    """Judge the masters by their own reports."""
-    states = {name: master_state(view) for name, view in views.items()}
-    answering = sum(isinstance(view, MasterView) for view in views.values())
-    leaders = [name for name, view in views.items() if _leads(view)]
-    count = f"{answering} of {plural(len(views), 'master')}, quorum {quorum}"
-    status = _elected("masters", leaders, count, states, ("leader", "standby"), works=answering >= quorum)
-    errors = {name: view.message for name, view in views.items() if isinstance(view, RunbookError)}
-    causes = {name: message for name, message in errors.items() if states[name] == UNKNOWN}
-    possible = sum(state in ("leader", "standby", UNKNOWN) for state in states.values())
-    may_lead = len(leaders) <= 1 and "recovering" not in states.values()
-    return _with_causes(status, causes, may_work=may_lead and possible >= quorum)
-
-
-def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
-    """Judge the instances of Marathon. An instance that answers has reached a leader."""
-    states = {view.name: instance_state(view) for view in views}
-    names = {view.address: view.name for view in views}
-    leaders = sorted({names.get(view.leader, view.leader) for view in views if view.leader})
-    count = f"{sum(not view.problem for view in views)} of {plural(len(views), 'instance')}"
-    status = _elected("Marathon", leaders, count, states, ("leader", "standby"))
-    causes = {view.name: view.problem for view in views if view.problem and view.silent}
-    return _with_causes(status, causes, may_work=not leaders)
-
-
-def slaves_status(site: Site, leader: ClusterState) -> PartStatus:
-    """Judge the slaves of a site by the state of the leading master."""
-    states, names = {host.name: "not registered" for host in site.having("mesos_slave")}, host_names(site, leader)
-    # A host is listed twice until its earlier registration times out: the active one counts.
-    for slave in sorted(leader.slaves, key=lambda slave: slave.active):
-        states[names.get(slave.hostname) or names.get(slave.address) or slave.hostname] = slave_state(slave)
-    active = sum(state == "active" for state in states.values())
-    return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
-
-
-def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ()) -> PartStatus:
-    """Judge the apps, as Marathon lists them with their counts and tasks.
-
-    One of the keys `declared` that Marathon does not list is missing. If `declared` maps them to numbers of instances,
-    an app that was scaled below its number lacks tasks, and one that was suspended is down.
-    """
-    least = {app_id(key): count for key, count in declared.items()} if isinstance(declared, Mapping) else {}
-    listed = [replace(app, instances=max(app.instances, least.get(app.id, 0))) for app in map(MarathonApp.of, apps)]
-
-    def state(app: MarathonApp) -> str:
-        word = app_state(app)
-        return f"{app.running} of {app.instances} tasks" if word == "waiting" else word
-
-    states = {app_id(key): "missing" for key in declared} | {app.id: state(app) for app in listed}
-    running, wanted = sum(app.running for app in listed), sum(app.instances for app in listed)
-    summary = f"{plural(len(apps), 'app')}, {running} of {plural(wanted, 'task')}"
-    works = {"down", "missing"}.isdisjoint(states.values())
-    return _judged("apps", summary, states, ("running", "suspended"), works=works)
-
-
-def _leads(view: MasterView | RunbookError) -> bool:
-    return master_state(view) == "leader"
-
-
-def _elected(
-    part: str, leaders: Sequence[str], count: str, states: Mapping[str, str], healthy: Sequence[str], works: bool = True
-) -> PartStatus:
-    leading = (
-        f"{leaders[0]} leads" if len(leaders) == 1 else f"{' and '.join(leaders)} lead" if leaders else "no leader"
-    )
-    return _judged(part, f"{leading}; {count}", states, healthy, works=works and len(leaders) == 1)
-
-
-def _judged(part: str, summary: str, states: Mapping[str, str], healthy: Sequence[str], *, works: bool) -> PartStatus:
-    others = [f"{name}: {state}" for name, state in states.items() if state not in healthy]
-    state = Severity.PROBLEM if not works else Severity.WARNING if others else Severity.OK
-    return PartStatus(part, state, f"{summary}; {first(others, NAMED)}" if others else summary, states)
-
-
-def _with_causes(status: PartStatus, causes: Mapping[str, str], *, may_work: bool) -> PartStatus:
-    """Add why members could not be asked. `may_work`: the part works if these members do, so no problem is proven."""
-    if not causes:
-        return status
-    reasons = mask(first(list(dict.fromkeys(causes.values())), NAMED))
-    if status.state is Severity.PROBLEM and may_work:
-        return replace(status, state=Severity.UNKNOWN, summary=f"could not ask {first(list(causes), NAMED)}: {reasons}")
-    return replace(status, summary=f"{status.summary}; {reasons}")
-
-
-def _unknown(part: str, reason: str) -> PartStatus:
-    return PartStatus(part, Severity.UNKNOWN, mask(reason), {})

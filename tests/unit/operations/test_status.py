@@ -27,7 +27,7 @@ from runbook.services.mesos import questions
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.model import ClusterState
-from runbook.services.overview import status as cluster_status
+from runbook.services.overview import parts as cluster_status
 from runbook.services.overview.status import (
     ClusterStatus,
     apps_status,
