@@ -81,8 +81,13 @@ class Diagnosis:
 
 def check_everything(cluster: ClusterReading) -> Diagnosis:
     """Run all rules, also those that foresee, on all hosts. Raises nothing."""
-    run = _Run(cluster, all_rules())
-    run.examine([None, *(host.name for host in cluster.site.hosts)])
+    return run_rules(cluster, all_rules(), [host.name for host in cluster.site.hosts])
+
+
+def run_rules(cluster: ClusterReading, rules: Iterable[Rule], hosts: Collection[str]) -> Diagnosis:
+    """Run some rules for the cluster as a whole and for the hosts with these names. Raises nothing."""
+    run = _Run(cluster, list(rules))
+    run.examine([None, *hosts])
     return run.diagnosis()
 
 
