@@ -121,7 +121,7 @@ def test_marathon_that_announces_a_name(elected: bool, word: str, monkeypatch: p
     monkeypatch.setattr(Marathon, "views", lambda marathon: [view])
     monkeypatch.setattr(checks, "same_machines", lambda host, flag, name, other: name == "node1.test")
     with marathon_site() as (running, _):
-        assert next(cluster_status._ask_marathon(ClusterReading(running))).members == {"node1": word}
+        assert next(cluster_status.ask_marathon(ClusterReading(running))).members == {"node1": word}
 
 
 def test_a_leader_whose_followers_could_not_be_counted_is_not_well() -> None:
@@ -139,7 +139,7 @@ def test_masters_are_not_well_if_verify_fails(
     monkeypatch.setattr(Masters, "views", lambda masters: views)
     monkeypatch.setattr(questions, "session_of", lambda site, timeout: nullcontext())
     monkeypatch.setattr(questions, "read_election", lambda zookeeper, path: election)
-    assert next(cluster_status._ask_mesos(ClusterReading(site()))).state is state
+    assert next(cluster_status.ask_mesos(ClusterReading(site()))).state is state
 
 
 def test_a_slave_that_registered_again_counts_once() -> None:
