@@ -166,6 +166,9 @@ class SecretError(RunbookError):
 class HostUnreachable(RunbookError):
     """A host cannot be reached, or the connection to it was lost."""
 
+    is_of_gateway = False
+    """Whether the login to a jump host failed, so that the host itself was not tried."""
+
 
 class HostKeyUnknown(HostUnreachable):
     """The known_hosts file has no key of this host. The message has the fingerprint of the host's key."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
+from itertools import takewhile
 from typing import TYPE_CHECKING, ClassVar
 
 from runbook._released import released_members
@@ -14,6 +15,9 @@ if TYPE_CHECKING:
     from rich.console import Console, ConsoleOptions, RenderResult
 
     from runbook.views.tables import Table
+
+NO_ACCESS_ID = "runbook.no-access"
+"""The id of the finding that this machine could not ask a host or a service."""
 
 
 class Severity(StrEnum):
@@ -78,10 +82,16 @@ class Finding:
 
 
 def by_cause(findings: Iterable[Finding]) -> list[list[Finding]]:
-    """Group findings by severity and cause: problems, warnings, what is unknown, then what is in order."""
+    """Group findings by severity and cause: problems, warnings, what is unknown, then what is in order.
+
+    A failed access that leads the findings stays first, because it limits what the others tell.
+    """
+    findings = list(findings)
+    leading = list(takewhile(lambda finding: finding.id == NO_ACCESS_ID, findings))
     order = (Severity.PROBLEM, Severity.WARNING, Severity.UNKNOWN, Severity.OK)
     groups: dict[tuple[str, str, str], list[Finding]] = {}
-    for finding in sorted(findings, key=lambda finding: order.index(finding.severity)):
+    others = sorted(findings[len(leading) :], key=lambda finding: order.index(finding.severity))
+    for finding in (*leading, *others):
         groups.setdefault((finding.severity, finding.id, finding.cause), []).append(finding)
     return list(groups.values())
 

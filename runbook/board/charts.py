@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from runbook.board.labels import Labels
-from runbook.board.rows import host_name
 from runbook.board.state import MesosState, ProgressSample
+from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import TaskRecord
 from runbook.views import plots
 from runbook.views.plots import Chart

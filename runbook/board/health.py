@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from runbook.board.rows import host_name
 from runbook.board.sources import Reading
 from runbook.board.state import Containers, MarathonState, MastersState, MemberState, MesosState, RegistryState
+from runbook.services.mesos.host_slaves import slave_ports, slaves_by_host
 from runbook.services.overview.daemon_states import SILENT, UNKNOWN, failure_state, instance_state, master_state
 from runbook.site import Role, Site
 
@@ -45,11 +45,10 @@ def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[st
     """Yield the states of slaves, Marathon, Docker and the registry."""
     if mesos := readings.mesos.current:
         names = {**site.names, **mesos.names}
-        # A host is listed twice until its earlier registration times out: the active one counts.
-        slaves = sorted(mesos.cluster.slaves, key=lambda slave: slave.active)
-        states = {host_name(slave, names): mesos.state_of(slave) for slave in slaves}
+        slaves = slaves_by_host(mesos.cluster, slave_ports(site), names)
         for host in site.having("mesos_slave"):
-            yield (host.name, "mesos_slave"), states.get(host.name, "not registered")
+            slave = slaves[host.name]
+            yield (host.name, "mesos_slave"), mesos.state_of(slave) if slave else "not registered"
     for view in readings.marathon.current.instances if readings.marathon.current else ():
         yield (view.name, "marathon"), instance_state(view)
     containers = readings.containers.current

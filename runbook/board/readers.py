@@ -32,7 +32,7 @@ from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.waiting import summary
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
-from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.host_names import names_of_slaves
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
 from runbook.wording import duration
@@ -83,8 +83,7 @@ def mesos_state(masters: Masters, site: Site | None = None) -> MesosState:
     """Read the state of the cluster from the leading master. With `site`, also find the host of each slave."""
     leader = masters.leader()
     cluster = leader.cluster()
-    names = host_names(site, cluster) if site else {}
-    known = {slave.hostname: names[slave.hostname] for slave in cluster.slaves if slave.hostname in names}
+    known = names_of_slaves(site, cluster) if site else {}
     return MesosState(cluster, leader.draining(), known)
 
 

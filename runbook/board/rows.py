@@ -18,6 +18,7 @@ from runbook.services.marathon import completeness
 from runbook.services.marathon.apps import app_of_task
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.tables import task_place
+from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
 from runbook.wording import megabytes, number, size
@@ -70,11 +71,6 @@ def _slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], 
         tasks,
         slave.reregistered_time or slave.registered_time,
     )
-
-
-def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
-    """Return the name of a slave's host in the parameters, or else the slave's own hostname."""
-    return names.get(slave.hostname) or names.get(slave.address) or slave.hostname
 
 
 def _share(used: float, total: float, show: Callable[[float], str]) -> Share:

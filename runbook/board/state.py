@@ -43,7 +43,7 @@ class MesosState:
     cluster: ClusterState
     draining: frozenset[str] = frozenset()
     names: Mapping[str, str] = field(default_factory=dict)
-    """The name of each slave's host in the parameters, by the slave's hostname."""
+    """The name of each slave's host in the parameters, by the slave's address and hostname."""
 
     def state_of(self, slave: SlaveRecord) -> str:
         """Return `slave_state`, or `draining` for a slave that an operator takes out of use."""

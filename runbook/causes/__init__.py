@@ -11,6 +11,7 @@ The rules are in the packages `rules` of the services; `catalogue` lists them, a
 """
 
 from runbook.causes.areas import Area as Area
+from runbook.causes.cause import Basis as Basis
 from runbook.causes.cause import Kind as Kind
 from runbook.causes.cause import KnownCause as KnownCause
 from runbook.causes.cause import logged as logged

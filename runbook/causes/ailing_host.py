@@ -6,7 +6,9 @@ import threading
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
+from runbook.causes.areas import Area
 from runbook.causes.deferring import read_or_defer
+from runbook.causes.gaps import current_contacts, note
 from runbook.errors import RunbookError
 from runbook.facts import Fact, FactAnswer, HostFacts, Unknown
 from runbook.facts.fact import AnyFact
@@ -27,7 +29,13 @@ class AilingHost(HostFacts):
 
     def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
         self.load([fact])
-        return self._answers[fact]
+        answer = self._answers[fact]
+        if isinstance(answer, Unknown):
+            current_contacts().is_complete = False
+            note(Area.HOST, self.name, answer.error)
+        else:
+            note(Area.HOST, self.name, answer)
+        return answer
 
     def load(self, facts: Iterable[AnyFact]) -> None:
         if new := [fact for fact in facts if fact not in self._answers]:

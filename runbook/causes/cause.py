@@ -6,8 +6,9 @@ import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
-from enum import IntEnum
+from enum import Enum, IntEnum, auto
 
+from runbook.causes.areas import Area
 from runbook.findings import Finding, Severity
 from runbook.secrets import mask
 
@@ -28,6 +29,17 @@ class Kind(IntEnum):
     """Nothing is broken by it yet. It explains nothing, and nothing explains it."""
 
 
+class Basis(Enum):
+    """What a cause is concluded from. That decides whether it holds if some request has failed (`doubts`)."""
+
+    READING = auto()
+    """All that its rule has read. As an effect or a symptom of a whole area, it needs the state of every daemon."""
+    ANSWER = auto()
+    """What a daemon has reported. No missing answer could refute it."""
+    SILENCE = auto()
+    """The silence of a host. It holds unless one of its daemons answers, or all other hosts are silent too."""
+
+
 @dataclass(frozen=True)
 class KnownCause:
     """One entry of the catalogue.
@@ -39,6 +51,7 @@ class KnownCause:
     source: where the trouble is documented, or with which program it was provoked.
     pattern: matches the log lines that reveal it, of which `at_least` must occur.
     is_planned: an outage that is only a warning because it is intended. It explains what a problem would.
+    follows: a lower area whose trouble explains it from any host, as the registry's explains a failed pull.
 
     Hint and commands have `{names}` for the values that `finding` gets, and `SITE` for the parameter file.
     """
@@ -55,6 +68,8 @@ class KnownCause:
     pattern: re.Pattern[str] | None = None
     at_least: int = 1
     is_planned: bool = False
+    basis: Basis = Basis.READING
+    follows: Area | None = None
 
     def finding(
         self,

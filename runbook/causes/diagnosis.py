@@ -12,6 +12,8 @@ from runbook.causes.areas import ROLE, Area, only_runs_tasks
 from runbook.causes.catalogue import all_rules
 from runbook.causes.cause import Kind, KnownCause
 from runbook.causes.deferring import NotReadYet, deferred, read_together
+from runbook.causes.doubts import NO_ACCESS, Doubts, RuleFinding
+from runbook.causes.gaps import Contacts, note_failure, noting
 from runbook.causes.reading import ClusterReading
 from runbook.causes.roots import PlacedFinding, with_consequences
 from runbook.causes.rule import CannotTell, Rule
@@ -46,6 +48,7 @@ class Diagnosis:
     risks: what has broken nothing yet, the most serious first.
     ruled_out: by area, the titles of the rules that found nothing wherever they ran.
     skipped: the hosts that were not examined, of which `ruled_out` says nothing.
+    without_login: the hosts that could not be read. A failed access is the first of the roots.
     """
 
     roots: Mapping[Finding, tuple[Finding, ...]] = field(default_factory=dict)
@@ -55,6 +58,7 @@ class Diagnosis:
     ruled_out: Mapping[Area, tuple[str, ...]] = field(default_factory=dict)
     skipped: tuple[str, ...] = ()
     gauges: tuple[Gauge, ...] = ()
+    without_login: tuple[str, ...] = ()
 
     def __iter__(self) -> Iterator[Finding]:
         """Yield all findings: the roots, then their consequences, then the risks."""
@@ -76,7 +80,8 @@ class Diagnosis:
             for finding in consequences:
                 explained_by.setdefault(finding, []).append(position)
         findings = [{**asdict(finding), "explained_by": explained_by.get(finding, [])} for finding in self]
-        return {"findings": findings, "ruled_out": dict(self.ruled_out), "not_examined": self.skipped}
+        not_examined = tuple(dict.fromkeys((*self.without_login, *self.skipped)))
+        return {"findings": findings, "ruled_out": dict(self.ruled_out), "not_examined": not_examined}
 
 
 def check_everything(cluster: ClusterReading) -> Diagnosis:
@@ -107,7 +112,7 @@ def find_causes(
         run.examine([None, *(host.name for host in chosen)])
     else:
         run.examine([None, *(host.name for host in chosen if host.name not in workers)])
-        named = {name for item in run.placed for name in (item.finding.subject, *item.finding.involves)}
+        named = {name for finding in run.findings for name in (finding.subject, *finding.involves)}
         run.examine([name for name in workers if name in named][:WORKERS_EXAMINED])
     return run.diagnosis()
 
@@ -124,17 +129,31 @@ def confirmed_causes(
     return cache.confirmed(search, lambda diagnosis: not diagnosis.roots)
 
 
+@dataclass
+class _RuleResult:
+    """What a rule has yielded in one place, up to its `error`, and the requests behind that."""
+
+    rule: Rule
+    place: str | None
+    contacts: Contacts
+    findings: list[Finding] = field(default_factory=list)
+    gauges: list[Gauge] = field(default_factory=list)
+    error: Exception | None = None
+
+
 class _Run:
     """The results of some rules, as far as they have run."""
 
     def __init__(self, cluster: ClusterReading, rules: Sequence[Rule]) -> None:
-        self.placed: list[PlacedFinding] = []
         self._cluster = cluster
         self._rules = rules
         self._examined: set[str | None] = set()
-        self._gauges: list[Gauge] = []
-        self._is_clear: dict[Rule, bool] = {}
-        self._failed: dict[tuple[str, Area, str, str], list[str]] = {}
+        self._results: list[_RuleResult] = []
+
+    @property
+    def findings(self) -> list[Finding]:
+        """All that the rules have yielded, whether it is proven or not."""
+        return [finding for result in self._results for finding in result.findings]
 
     def examine(self, places: Sequence[str | None]) -> None:
         """Run the rules for these hosts; None stands for the cluster as a whole."""
@@ -142,7 +161,7 @@ class _Run:
         roles: dict[str | None, set[Role]] = {host.name: set(host.roles) for host in self._cluster.site.hosts}
         roles[None] = set().union(*roles.values())
         jobs = [(rule, place) for rule in self._rules for place in places if _applies(rule, place, roles[place])]
-        results: dict[tuple[Rule, str | None], list[Finding | Gauge] | Exception] = {}
+        results: dict[tuple[Rule, str | None], _RuleResult] = {}
         while pending := [job for job in jobs if job not in results]:
             needs = []
             for job in pending:
@@ -151,57 +170,81 @@ class _Run:
                 except NotReadYet as need:
                     needs.append(need)
             read_together(needs)
-        for job in jobs:
-            self._keep(*job, results[job])
+        self._results += (results[job] for job in jobs)
 
-    def _judged(self, rule: Rule, place: str | None) -> list[Finding | Gauge] | Exception:
-        try:
-            with deferred():
+    def _judged(self, rule: Rule, place: str | None) -> _RuleResult:
+        with deferred(), noting() as contacts:
+            result = _RuleResult(rule, place, contacts)
+            try:
                 hosts = [] if place is None else [self._cluster.host(place)]
-                return list(rule.function(self._cluster, *hosts))
-        except Exception as error:  # noqa: BLE001 - a broken cluster gives odd answers; the other rules still help
-            return error
-
-    def _keep(self, rule: Rule, place: str | None, result: list[Finding | Gauge] | Exception) -> None:
-        if isinstance(result, Exception):
-            self._is_clear[rule] = False
-            if not isinstance(result, CannotTell):
-                self._failed.setdefault((place or "", rule.area, *_reason(result)), []).append(rule.title)
-            return
-        causes = {cause.id: cause for cause in rule.causes}
-        findings = [item for item in result if isinstance(item, Finding)]
-        self._is_clear[rule] = self._is_clear.get(rule, True) and not findings
-        self._gauges += (item for item in result if isinstance(item, Gauge))
-        for finding in findings:
-            cause = causes[finding.id]
-            placed = PlacedFinding(for_site(finding, self._cluster.site), rule.area, cause.kind, cause.is_planned)
-            self.placed.append(placed)
+                for item in rule.function(self._cluster, *hosts):
+                    if isinstance(item, Finding):
+                        result.findings.append(item)
+                    else:
+                        result.gauges.append(item)
+            except Exception as error:  # noqa: BLE001 - a broken cluster gives odd answers; the other rules still help
+                result.error = error
+                note_failure(error)
+        return result
 
     def diagnosis(self) -> Diagnosis:
-        consequences = with_consequences(self.placed + self._not_examined())
-        roots = {
-            root.finding: tuple(item.finding for item in items if item.finding.id != NOT_EXAMINED.id)
-            for root, items in consequences.items()
-            if root.kind is not Kind.RISK
-        }
-        ruled_out: dict[Area, tuple[str, ...]] = {}
-        for rule in (rule for rule in self._rules if self._is_clear.get(rule)):
-            ruled_out[rule.area] = (*ruled_out.get(rule.area, ()), rule.title)
+        contacts = Contacts()
+        for result in self._results:
+            contacts.add(result.contacts)
+        yielded = [item for result in self._results for item in self._placed(result)]
+        doubts = Doubts(contacts, yielded)
+        proven = [item.placed for item in yielded if doubts.allows(item)]
+        consequences = with_consequences([*proven, *doubts.silent_services(), *self._not_examined(doubts)])
+        site = self._cluster.site
+        roots: dict[Finding, tuple[Finding, ...]] = {for_site(finding, site): () for finding in doubts.failed_access()}
+        # A silent service may follow from a cause that was seen. It comes after those, and before other symptoms.
+        for root in sorted(consequences, key=lambda root: (root.kind, root.finding.id != NO_ACCESS.id)):
+            if root.kind is not Kind.RISK:
+                roots[root.finding] = tuple(
+                    item.finding for item in consequences[root] if item.finding.id != NOT_EXAMINED.id
+                )
         return Diagnosis(
             roots,
             risks=tuple(dict.fromkeys(root.finding for root in consequences if root.kind is Kind.RISK)),
             has_cause=any(root.kind < Kind.SYMPTOM for root in consequences),
-            ruled_out=ruled_out,
-            skipped=tuple(host.name for host in self._cluster.site.hosts if host.name not in self._examined),
-            gauges=tuple(self._gauges),
+            ruled_out=self._ruled_out(contacts),
+            skipped=tuple(host.name for host in site.hosts if host.name not in self._examined),
+            gauges=tuple(gauge for result in self._results for gauge in result.gauges),
+            without_login=tuple(sorted(doubts.without_login)),
         )
 
-    def _not_examined(self) -> list[PlacedFinding]:
+    def _placed(self, result: _RuleResult) -> Iterator[RuleFinding]:
+        causes = {cause.id: cause for cause in result.rule.causes}
+        for finding in result.findings:
+            cause = causes[finding.id]
+            filled = for_site(finding, self._cluster.site)
+            placed = PlacedFinding(filled, result.rule.area, cause.kind, cause.is_planned, cause.follows)
+            yield RuleFinding(placed, cause.basis, result.contacts)
+
+    def _ruled_out(self, contacts: Contacts) -> dict[Area, tuple[str, ...]]:
+        """Return the titles of the rules that got all their answers, and found nothing."""
+        if contacts.gaps and not contacts.answered:
+            return {}
+        is_clear: dict[tuple[Area, str], bool] = {}
+        for result in self._results:
+            key = result.rule.area, result.rule.title
+            is_clear[key] = is_clear.get(key, True) and result.contacts.is_complete and not result.findings
+        ruled_out: dict[Area, tuple[str, ...]] = {}
+        for rule in self._rules:
+            if is_clear.get((rule.area, rule.title)):
+                ruled_out[rule.area] = (*ruled_out.get(rule.area, ()), rule.title)
+        return ruled_out
+
+    def _not_examined(self, doubts: Doubts) -> list[PlacedFinding]:
         """Return one finding for each place and reason, in the highest area that it has affected."""
         merged: dict[tuple[str, str, str], tuple[Area, list[str]]] = {}
-        for (subject, area, message, hint), titles in self._failed.items():
-            _, earlier = merged.get((subject, message, hint), (area, []))
-            merged[subject, message, hint] = area, [*earlier, *titles]
+        for result in self._results:
+            error, rule = result.error, result.rule
+            if error is None or isinstance(error, CannotTell) or doubts.covers(error, result.contacts):
+                continue
+            key = (result.place or "", *_reason(error))
+            _, earlier = merged.get(key, (rule.area, []))
+            merged[key] = rule.area, [*earlier, rule.title]
         placed = []
         for (subject, message, hint), (area, titles) in merged.items():
             finding = NOT_EXAMINED.finding(subject, f"{first(titles, 3)}: {message}", hint=hint)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, Ty
 from runbook.causes.ailing_host import AilingHost
 from runbook.causes.baseline import Baseline
 from runbook.causes.deferring import read_or_defer
+from runbook.causes.gaps import Contacts, current_contacts, note_failure, noting
 from runbook.causes.thresholds import Thresholds
 from runbook.facts import HostFacts
 from runbook.site import Site
@@ -91,7 +92,7 @@ class ClusterReading:
 def question(ask: Callable[Concatenate[ClusterReading, P], T]) -> Callable[Concatenate[ClusterReading, P], T]:
     """Declare a function that asks a service. A reading calls it once for the same positional arguments.
 
-    The reading keeps its result or its error.
+    The reading keeps its result or its error. If the result can hold errors, report each daemon with `gaps.note`.
     """
 
     @wraps(ask)
@@ -109,11 +110,13 @@ class _Answer(Generic[T]):
         self._turn = threading.Lock()
         self._is_known = False
         self._error: Exception | None = None
+        self._contacts = Contacts()
         self._value: T
 
     def get(self) -> T:
         if not self._is_known:
             read_or_defer(self._read, ())
+        current_contacts().add(self._contacts)
         if self._error is not None:
             raise self._error
         return self._value
@@ -122,8 +125,10 @@ class _Answer(Generic[T]):
         with self._turn:
             if self._is_known:
                 return
-            try:
-                self._value = self._call()
-            except Exception as error:  # noqa: BLE001 - `get` raises it in each rule that needs the answer
-                self._error = error
+            with noting() as self._contacts:
+                try:
+                    self._value = self._call()
+                except Exception as error:  # noqa: BLE001 - `get` raises it in each rule that needs the answer
+                    self._error = error
+                    note_failure(error)
             self._is_known = True

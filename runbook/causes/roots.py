@@ -15,12 +15,13 @@ _URGENCY = (Severity.PROBLEM, Severity.WARNING, Severity.UNKNOWN, Severity.OK)
 
 @dataclass(frozen=True)
 class PlacedFinding:
-    """A finding with the area of its rule, and `kind` and `is_planned` of its cause."""
+    """A finding with the area of its rule, and `kind`, `is_planned` and `follows` of its cause."""
 
     finding: Finding
     area: Area
     kind: Kind
     is_planned: bool = False
+    follows: Area | None = None
 
     @property
     def rank(self) -> tuple[int, int, int]:
@@ -49,9 +50,11 @@ def with_consequences(placed: Sequence[PlacedFinding]) -> dict[PlacedFinding, li
     """
     ranked = _ranked(list(dict.fromkeys(placed)))
     by_subject = defaultdict(list)
+    by_area = defaultdict(list)
     for item in ranked:
         by_subject[item.finding.subject].append(item)
-    explaining = {item: list(_explaining(item, by_subject)) for item in ranked}
+        by_area[item.area].append(item)
+    explaining = {item: list(_explaining(item, by_subject, by_area)) for item in ranked}
     consequences: dict[PlacedFinding, list[PlacedFinding]] = {item: [] for item in ranked if not explaining[item]}
     roots: dict[PlacedFinding, set[PlacedFinding]] = {}
     # Only a lower area, or an earlier kind in the same area, explains: in this order its roots are known already.
@@ -74,6 +77,10 @@ def _ranked(placed: Sequence[PlacedFinding]) -> list[PlacedFinding]:
     return sorted(placed, key=place)
 
 
-def _explaining(item: PlacedFinding, by_subject: Mapping[str, list[PlacedFinding]]) -> Iterator[PlacedFinding]:
+def _explaining(
+    item: PlacedFinding, by_subject: Mapping[str, list[PlacedFinding]], by_area: Mapping[Area, list[PlacedFinding]]
+) -> Iterator[PlacedFinding]:
+    if item.follows:
+        yield from (other for other in by_area.get(item.follows, ()) if other.explains(item))
     for subject in dict.fromkeys(("", item.finding.subject, *item.finding.involves)):
         yield from (other for other in by_subject.get(subject, ()) if other.explains(item))

@@ -43,9 +43,15 @@ def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
 
 def ruled_out(diagnosis: Diagnosis) -> Iterator[str]:
     """Yield what was examined without a finding, and on which hosts that does not hold."""
-    yield "No known cause was found. Ruled out:"
+    if diagnosis.ruled_out:
+        yield "No known cause was found. Ruled out:"
+    else:
+        yield "No known cause was found, and none could be ruled out."
     for area, titles in diagnosis.ruled_out.items():
         yield f"  {area}: {', '.join(dict.fromkeys(titles))}"
     if diagnosis.skipped:
         yield f"Not examined: {first(diagnosis.skipped, 5)}. The daily check examines all hosts."
-    yield "`runbook operate collect` gathers the logs of all hosts."
+    if diagnosis.without_login:
+        yield f"Not examined, for lack of access: {first(diagnosis.without_login, 5)}."
+    else:
+        yield "`runbook operate collect` gathers the logs of all hosts."

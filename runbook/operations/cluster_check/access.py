@@ -50,7 +50,16 @@ def findings(site: Site) -> list[Finding]:
             return list(asks[role](site, host))
         except ServiceError as error:
             hint = error.hint or "run the check again"
-            return [Finding(host.name, f"{role}: its authentication is unknown", error.message, hint, Severity.UNKNOWN)]
+            return [
+                Finding(
+                    host.name,
+                    f"{role}: its authentication is unknown",
+                    error.message,
+                    hint,
+                    Severity.UNKNOWN,
+                    id="authentication.unknown",
+                )
+            ]
 
     # The members of ZooKeeper share their ACLs.
     instances = [(role, host) for role in asks for host in site.having(role)[: 1 if role == "zookeeper" else None]]
@@ -71,7 +80,14 @@ def _marathon(site: Site, host: HostParameters) -> Iterator[Finding]:
     if _answers_anyone(Protection.of_marathon(site), url, "/v2/deployments"):
         evidence = f"whoever reaches {url} can read every app with its env, and run any command as root on the slaves"
         hint = f"start it with --http_credentials and set marathon.credentials, {_FIREWALL}"
-        yield Finding(host.name, "Marathon has no authentication", evidence, hint, _severity(site.marathon.credentials))
+        yield Finding(
+            host.name,
+            "Marathon has no authentication",
+            evidence,
+            hint,
+            _severity(site.marathon.credentials),
+            id="authentication.marathon-open",
+        )
 
 
 def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
@@ -84,7 +100,9 @@ def _master(site: Site, host: HostParameters) -> Iterator[Finding]:
             f"them ends its tasks), {_FIREWALL}"
         )
         severity = _severity(site.mesos.credentials and required.isdisjoint(PROTECTING))
-        yield Finding(host.name, "the master has no authentication", evidence, hint, severity)
+        yield Finding(
+            host.name, "the master has no authentication", evidence, hint, severity, id="authentication.master-open"
+        )
 
 
 def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
@@ -100,7 +118,14 @@ def _zookeeper(site: Site, _: HostParameters) -> Iterator[Finding]:
             if any(acl.id.scheme == "world" and acl.perms & _CHANGING for acl in acls):
                 evidence = f"{path}: whoever reaches port {site.zookeeper.client_port} can {action}"
                 hint = f"restrict the ACL of every znode there (Marathon below 1.3 cannot use one), {_FIREWALL}"
-                yield Finding("", "ZooKeeper has no authentication", evidence, hint, _severity(digest))
+                yield Finding(
+                    "",
+                    "ZooKeeper has no authentication",
+                    evidence,
+                    hint,
+                    _severity(digest),
+                    id="authentication.zookeeper-open",
+                )
 
 
 def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
@@ -112,4 +137,11 @@ def _registry(site: Site, host: HostParameters) -> Iterator[Finding]:
         actions = "read, replace and delete" if registry.delete_enabled else "read and replace"
         evidence = f"whoever reaches {url} can {actions} the images that the slaves run"
         hint = f"set registry.security to tls, with user and password, {_FIREWALL}"
-        yield Finding(host.name, "the registry has no authentication", evidence, hint, _severity(tls and registry.user))
+        yield Finding(
+            host.name,
+            "the registry has no authentication",
+            evidence,
+            hint,
+            _severity(tls and registry.user),
+            id="authentication.registry-open",
+        )

@@ -37,25 +37,37 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
     """Yield the age of the last backup and proof of each part, and whether each host could be rebuilt."""
     if not limits.backups:
         hint = "name their directory as `backups.store` in the parameters, or with -p backups=DIR"
-        yield Finding("", "backups were not examined", "no directory is named", hint, Severity.UNKNOWN)
+        yield Finding(
+            "", "backups were not examined", "no directory is named", hint, Severity.UNKNOWN, id="backup.not-examined"
+        )
         return
     try:
         store = Store.open(Path(limits.backups).expanduser())
     except BackupError as error:
-        yield Finding("", "no usable backup", error.message, MAKE)
+        yield Finding("", "no usable backup", error.message, MAKE, id="backup.none-usable")
         return
     readable, damaged = store.backups()
     own = [backup for backup in readable if backup.manifest.site == hosts.site.name]
     for name, problem in damaged.items():
         if f"-{hosts.site.name}-" in name:
-            yield Finding("", "a backup cannot be read", problem.message, "run `runbook backup verify DIR`")
+            yield Finding(
+                "",
+                "a backup cannot be read",
+                problem.message,
+                "run `runbook backup verify DIR`",
+                id="backup.unreadable",
+            )
     if future := [backup.id for backup in own if backup.manifest.is_future]:
         hint = "correct the clock of this machine, or of the one that made it; such a backup is not counted"
-        yield Finding("", "a backup is dated in the future", first(future, 3), hint, Severity.WARNING)
+        yield Finding(
+            "", "a backup is dated in the future", first(future, 3), hint, Severity.WARNING, id="backup.dated-in-future"
+        )
     yield from _unfinished(store, hosts.site.name)
     routine = [backup for backup in own if backup.manifest.is_routine]
     if not routine:
-        yield Finding("", "no usable backup", f"{store.root}: no backup of {hosts.site.name}", MAKE)
+        yield Finding(
+            "", "no usable backup", f"{store.root}: no backup of {hosts.site.name}", MAKE, id="backup.none-usable"
+        )
         return
     for kind in PARTS:
         having = [backup for backup in routine if kind.name in backup.manifest.attempted]
@@ -69,7 +81,14 @@ def _unfinished(store: Store, site: str) -> Iterator[Finding]:
     try:
         attempts = unfinished_restores(store)
     except BackupError as error:
-        yield Finding("", "a restore has not finished", error.message, error.hint or "", Severity.UNKNOWN)
+        yield Finding(
+            "",
+            "a restore has not finished",
+            error.message,
+            error.hint or "",
+            Severity.UNKNOWN,
+            id="backup.restore-unfinished",
+        )
         return
     own = [attempt for attempt in attempts if attempt.site == site]
     is_changed = any(attempt.has_changed("database") for attempt in own)
@@ -78,28 +97,34 @@ def _unfinished(store: Store, site: str) -> Iterator[Finding]:
         standing = RestoreStanding(attempt, attempt.path(store), attempt.parts, command, is_changed)
         evidence = "; ".join([f"begun {attempt.started:%Y-%m-%d %H:%M} UTC", *standing.changes(5)])
         hint = f"unless it still runs: {'; '.join(standing.hints())}"
-        yield Finding("", "a restore has not finished", evidence, hint, Severity.WARNING)
+        yield Finding(
+            "", "a restore has not finished", evidence, hint, Severity.WARNING, id="backup.restore-unfinished"
+        )
 
 
 def _of_part(kind: type[Part], backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Iterator[Finding]:
     """Yield the findings about a part. `backups`: the routine ones that were to save it, the oldest first."""
     part = kind.name
     if not backups:
-        yield Finding(part, "was never backed up", "no backup has this part", MAKE, Severity.WARNING)
+        yield Finding(
+            part, "was never backed up", "no backup has this part", MAKE, Severity.WARNING, id="backup.never-made"
+        )
         return
     last = choosing.last(backups, [part], {})
     shortcoming = backups[-1].manifest.health(part).shortcoming
     evidence, hint = f"{backups[-1].id}: {shortcoming}", f"fix the cause, then {MAKE}"
     if last is None:
-        yield Finding(part, "no usable backup", evidence, hint)
+        yield Finding(part, "no usable backup", evidence, hint, id="backup.none-usable")
         return
-    yield _aged(part, "the last backup", now - last.manifest.started, limits.backup_hours, last.id, MAKE)
+    yield _aged("backup.last", part, "the last backup", now - last.manifest.started, limits.backup_hours, last.id, MAKE)
     if shortcoming:
-        yield Finding(part, "the newest backup is not whole", evidence, hint, Severity.WARNING)
+        yield Finding(part, "the newest backup is not whole", evidence, hint, Severity.WARNING, id="backup.partial")
     for loss in losses((backup.manifest for backup in backups), last.manifest, part):
         if loss.is_major and _first_after(backups, loss.earlier.started) > now - LOSS_REPORTED:
             hint = f"unless it was removed on purpose, restore it with --backup {loss.earlier.id}"
-            yield Finding(part, "the last backup has lost content", str(loss), hint, Severity.WARNING)
+            yield Finding(
+                part, "the last backup has lost content", str(loss), hint, Severity.WARNING, id="backup.content-lost"
+            )
     if part in refuted(last):  # a later proof of an older backup must not hide this
         yield _proved(part, [last], limits, now)
     elif kind.prove is not Part.prove:
@@ -117,12 +142,22 @@ def _proved(part: str, backups: Sequence[Backup], limits: Thresholds, now: datet
     for proof, backup in proofs:
         evidence = f"{backup.id}, in the record {proof.record}"
         if proof.result is ProofResult.DIFFERS:
-            return Finding(part, "the last proof of a restore failed", evidence, "read that record")
+            return Finding(
+                part, "the last proof of a restore failed", evidence, "read that record", id="backup.proof-failed"
+            )
         if proof.result is ProofResult.EQUAL and proof.time <= now + CLOCK_SKEW:
-            return _aged(part, "the last proved restore", now - proof.time, 24 * limits.proof_days, evidence, PROVE)
+            return _aged(
+                "backup.proof",
+                part,
+                "the last proved restore",
+                now - proof.time,
+                24 * limits.proof_days,
+                evidence,
+                PROVE,
+            )
     attempts = (f"{proof}, in the record {proof.record}" for proof, _ in proofs)
     evidence = next(attempts, f"{plural(len(backups), 'backup')} with this part")
-    return Finding(part, "no restore was proved", evidence, PROVE, Severity.WARNING)
+    return Finding(part, "no restore was proved", evidence, PROVE, Severity.WARNING, id="backup.never-proved")
 
 
 def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
@@ -130,27 +165,30 @@ def _rebuilding(store: Store, hosts: Hosts) -> Iterator[Finding]:
     try:
         backup = store.find("last", hosts.site.name, [SoftwarePart.name])
     except BackupError as error:
-        yield Finding("", "no host could be rebuilt", error.message, MAKE)
+        yield Finding("", "no host could be rebuilt", error.message, MAKE, id="backup.no-software")
         return
     lacking = rebuildable(backup, hosts)
     for host, items in lacking.items():
         for unknown in (item for item in items if isinstance(item, Unknown)):
             cause = "it is unknown whether it could be rebuilt"
-            yield Finding(host, cause, unknown.cause, "repair that on the host", Severity.UNKNOWN)
+            yield Finding(
+                host, cause, unknown.cause, "repair that on the host", Severity.UNKNOWN, id="backup.rebuild-unknown"
+            )
         if missing := [item for item in items if isinstance(item, str)]:
             hint = f"{MAKE}; keep your own copy of what that run names as not saved"
             evidence = f"{backup.id} lacks {first(missing, 5)}"
-            yield Finding(host, "could not be rebuilt", evidence, hint, Severity.WARNING)
+            yield Finding(host, "could not be rebuilt", evidence, hint, Severity.WARNING, id="backup.not-rebuildable")
     if whole := [host for host, missing in lacking.items() if not missing]:
         cause, evidence = "hosts that could be rebuilt", f"{first(whole, 20)}, from {backup.id}"
         if unsavable := backup.manifest.parts[SoftwarePart.name].get("unsavable"):
             cause += " with your own copies of their software"
             evidence += f", which cannot hold {first(unsavable, 6)}"
-        yield Finding("", cause, evidence, "", Severity.OK)
+        yield Finding("", cause, evidence, "", Severity.OK, id="backup.rebuildable")
 
 
-def _aged(part: str, what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
+def _aged(stem: str, part: str, what: str, age: timedelta, hours: float, evidence: str, hint: str) -> Finding:
+    """Return whether something is recent or too old. `stem` is the beginning of the finding's id."""
     evidence = f"{humanize.naturaltime(age)}: {evidence}"
     if age.total_seconds() >= hours * 3600:
-        return Finding(part, f"{what} is too old", evidence, hint, Severity.WARNING)
-    return Finding(part, f"{what} is recent", evidence, "", Severity.OK)
+        return Finding(part, f"{what} is too old", evidence, hint, Severity.WARNING, id=f"{stem}-too-old")
+    return Finding(part, f"{what} is recent", evidence, "", Severity.OK, id=f"{stem}-recent")

@@ -188,6 +188,12 @@ def reason_of(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
+def _of_gateway(error: HostUnreachable) -> HostUnreachable:
+    failure = type(error)(f"gateway {error.message.removeprefix('gateway ')}", error.hint)
+    failure.is_of_gateway = True
+    return failure
+
+
 class Gateway:
     """The connection to a jump host, shared by all hosts behind it."""
 
@@ -213,14 +219,14 @@ class Gateway:
             if self._connection is not None and self._connection.is_connected:
                 return self._connection
             if self._refusal is not None and time.monotonic() - self._refused < FALSE_START:
-                raise type(self._refusal)(self._refusal.message, self._refusal.hint)
+                raise _of_gateway(self._refusal)
             if self._connection is not None:
                 self._connection.close()  # with the jump hosts before it
             try:
                 self._connection = connect(self._login, timeout)
             except HostUnreachable as error:
                 self._refused = time.monotonic()
-                self._refusal = type(error)(f"gateway {error.message.removeprefix('gateway ')}", error.hint)
+                self._refusal = _of_gateway(error)
                 raise self._refusal from error
             return self._connection
 

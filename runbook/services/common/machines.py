@@ -34,6 +34,11 @@ def is_relative(address: str) -> bool:
     return re.fullmatch(r"127[.][0-9.]+|0[.]0[.]0[.]0|\[?::1?\]?|localhost[46]?([.].*)?", address.lower()) is not None
 
 
+def is_bridge(interface: str) -> bool:
+    """Return whether an interface is a bridge for containers, whose address other hosts have too."""
+    return _BRIDGE.match(interface) is not None
+
+
 def normal(name: str) -> str:
     """Return a name without the differences that DNS ignores: case, and a final dot."""
     return name.lower().removesuffix(".")
@@ -58,7 +63,7 @@ class MachineReport:
         """Read a machine, and resolve its own name and `names` on it. Raises FactUnknown."""
         host.load(MACHINE_FACTS)
         hostname, interfaces = normal(host.need(Uname()).hostname), host.need(Interfaces())
-        bridges = tuple(ip for interface, ip in interfaces if _BRIDGE.match(interface))
+        bridges = tuple(ip for interface, ip in interfaces if is_bridge(interface))
         addresses = dict.fromkeys(ip for _, ip in interfaces if not is_relative(ip) and ip not in bridges)
         fingerprint = hashlib.sha256(b"".join(file.content or b"" for file in host.existing(_IDENTITY)))
         resolved = _with_canonical_names(host, names)

@@ -36,6 +36,7 @@ from runbook.services.marathon import stalls
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.diagnose import explain_app, slaves_of
+from runbook.services.marathon.framework import FrameworkStanding
 from runbook.services.marathon.log_causes import NEW_FRAMEWORK_ID
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.restore_guard import UNFINISHED as UNFINISHED
@@ -426,15 +427,15 @@ class MarathonFramework:
         for setting in self.settings:
             hint = "run section 4.2 again, which restarts the instance; if it was started by hand, find it with `ps`"
             yield Finding("", "a setting of the leader differs from the parameters", setting, hint)
-        entry = self.state.framework(self.id)
+        entry, standing = self.state.framework(self.id), FrameworkStanding.of(self.id, self.state)
         if self.id is None:
             yield Finding("", "Marathon has no framework id", "Mesos has not registered it yet", loopback)
-        elif self.id in {framework.id for framework in self.state.completed_frameworks}:
+        elif standing is FrameworkStanding.REMOVED:
             evidence = self.id + (f"; its tasks that still run: {', '.join(self._tasks)}" if self._tasks else "")
             yield Finding("", "Mesos removed the framework", evidence, NEW_FRAMEWORK_ID)
         elif entry is None:
             yield Finding("", "the framework is not registered in Mesos", self.id, loopback)
-        elif not entry.active:
+        elif standing is FrameworkStanding.DISCONNECTED:
             evidence = f"{self.id} at {entry.pid or entry.hostname}"
             yield Finding("", "the framework is not connected", evidence, loopback)
         elif address_of(entry.pid).startswith("127."):

@@ -118,6 +118,7 @@ class InstanceView:
     problem: str | None = None
     silent: bool = False
     """Whether it may serve others: it neither answered nor refused the connection, or did not let this client in."""
+    error: ServiceError | None = field(default=None, compare=False, repr=False)
 
 
 class Marathon(HttpClient):
@@ -506,7 +507,7 @@ class Marathon(HttpClient):
         try:
             info = self._object(ask(endpoint, "GET", "/v2/info", None, {}), "version", "leader")
         except ServiceError as error:
-            return InstanceView(name, self.announced(name), problem=error.message, silent=may_serve(error))
+            return InstanceView(name, self.announced(name), problem=error.message, silent=may_serve(error), error=error)
         framework = info.get("frameworkId")
         return InstanceView(name, self.announced(name), info["version"], info["leader"], framework, info.get("elected"))
 

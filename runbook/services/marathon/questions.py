@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from runbook.causes import ClusterReading, question
+from runbook.causes import Area, ClusterReading, question
+from runbook.causes.gaps import note
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps import App, app_of
 from runbook.services.marathon.capacity import ClusterCapacity
@@ -26,7 +27,10 @@ def instance_views(cluster: ClusterReading) -> list[InstanceView]:
     """Return what each instance reports. Raises SecretError."""
     timeouts = replace(TIMEOUTS, read=cluster.patience or TIMEOUTS.read)
     with Marathon.of(cluster.site, timeouts=timeouts) as marathon:
-        return views_of(cluster.site, marathon)
+        views = views_of(cluster.site, marathon)
+    for view in views:
+        note(Area.MARATHON, view.name, view.error)
+    return views
 
 
 @question

@@ -6,16 +6,23 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from runbook.causes import Kind, KnownCause, logged
+from runbook.causes import Area, Kind, KnownCause, logged
 from runbook.findings import Finding
 from runbook.secrets import mask
 
 BOARD = "runbook board SITE"
 
 
-def _revealed(name: str, cause: str, pattern: str, hint: str, source: str) -> KnownCause:
+def _revealed(name: str, cause: str, pattern: str, hint: str, source: str, follows: Area | None = None) -> KnownCause:
     return KnownCause(
-        f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=Kind.EFFECT, pattern=re.compile(pattern)
+        f"app.{name}",
+        cause,
+        hint=hint,
+        source=source,
+        command=BOARD,
+        kind=Kind.EFFECT,
+        pattern=re.compile(pattern),
+        follows=follows,
     )
 
 
@@ -40,6 +47,7 @@ REGISTRY_REFUSES = _revealed(
     rf"{_PULL}.*(?:[Uu]nauthorized|authentication required|no basic auth credentials|40[13] [A-Z])",
     "give {app} an archive with a valid .docker/config.json among its uris",
     "d2iq-archive/marathon#1482",
+    follows=Area.REGISTRY,
 )
 IMAGE_MISSING = _revealed(
     "image-missing",
@@ -47,6 +55,7 @@ IMAGE_MISSING = _revealed(
     rf"{_PULL}.*(?:not found|manifest unknown|does not exist)",
     "push the image {image}, or correct its name in {app}",
     "d2iq-archive/marathon#2602",
+    follows=Area.REGISTRY,
 )
 PULL_FAILS = _revealed(
     "pull-fails",
@@ -54,6 +63,7 @@ PULL_FAILS = _revealed(
     _PULL,
     "run `docker pull {image}` on {host}, and repair what it reports, or correct the image of {app}",
     "d2iq-archive/marathon#1083",
+    follows=Area.REGISTRY,
 )
 PULLS = (REGISTRY_REFUSES, IMAGE_MISSING, PULL_FAILS)
 REVEALED = (
@@ -107,7 +117,7 @@ REVEALED = (
 """The causes that a line reveals. Of several, the first counts."""
 
 
-def _ended(name: str, cause: str, hint: str, source: str) -> KnownCause:
+def _ended(name: str, cause: str, hint: str, source: str, follows: Area | None = None) -> KnownCause:
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=Kind.EFFECT)
 
 

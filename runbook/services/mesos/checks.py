@@ -38,6 +38,7 @@ from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster, State
 from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
 from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags
+from runbook.services.mesos.host_slaves import slaves_by_host
 from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.mesos.tables import attributes_text
 from runbook.services.mesos.weights import ignored_weights
@@ -512,8 +513,12 @@ class Registrations:
     @cached_property
     def slaves(self) -> Mapping[str, SlaveRecord]:
         """The registered slaves, by host name. One at another port counts only if none is at the host's `ip:port`."""
-        by_ip = self.cluster.slaves_at(set(self.addresses.values())) if self.cluster else {}
-        return {host: by_ip[_ip(address)] for host, address in self.addresses.items() if _ip(address) in by_ip}
+        if self.cluster is None:
+            return {}
+        ports = {host: int(address.rpartition(":")[2]) for host, address in self.addresses.items()}
+        names = {_ip(address): host for host, address in self.addresses.items()}
+        slaves = slaves_by_host(self.cluster, ports, names)
+        return {host: slave for host in self.addresses if (slave := slaves[host])}
 
     @classmethod
     def ask(cls, site: Site) -> Registrations:

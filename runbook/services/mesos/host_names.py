@@ -28,6 +28,13 @@ def host_names(site: Site, state: ClusterState | Mapping[str, Any] | None = None
     return _HostNames(site, None if state is None else ClusterState.of(state))
 
 
+def names_of_slaves(site: Site, state: ClusterState) -> dict[str, str]:
+    """Return the names of a site's hosts by the addresses and hostnames of their slaves, unless these are ambiguous."""
+    names = host_names(site, state)
+    spellings = (spelling for slave in state.slaves for spelling in (slave.address, slave.hostname))
+    return {spelling: names[spelling] for spelling in spellings if spelling in names}
+
+
 class _HostNames(Mapping[str, str]):
     def __init__(self, site: Site, state: ClusterState | None) -> None:
         self._site, self._state, self._declared = site, state, site.names

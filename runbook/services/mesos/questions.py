@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.causes import ClusterReading, question
+from runbook.causes import Area, ClusterReading, question
+from runbook.causes.gaps import note
 from runbook.errors import NoLeader, RunbookError, ServiceError
 from runbook.services.common.http.client import Timeouts
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.election import Election, MasterView, read_election
-from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.host_names import names_of_slaves
 from runbook.services.mesos.model import ClusterState
 
 
@@ -19,7 +20,10 @@ def master_views(cluster: ClusterReading) -> dict[str, MasterView | RunbookError
     """Return what each master reports, or its error, by host name. Raises SecretError."""
     site, timeouts = cluster.site, Timeouts(read=cluster.patience or Timeouts.read)
     with Masters(MesosMaster.of(site, host, timeouts=timeouts) for host in site.having("mesos_master")) as masters:
-        return masters.views()
+        views = masters.views()
+    for name, view in views.items():
+        note(Area.MASTERS, name, view)
+    return views
 
 
 @question
@@ -36,9 +40,7 @@ def slave_hosts(cluster: ClusterReading) -> Mapping[str, str]:
         state = leader_state(cluster)
     except ServiceError:
         return cluster.site.names
-    names = host_names(cluster.site, state)
-    known = {slave.hostname: names.get(slave.hostname) or names.get(slave.address) for slave in state.slaves}
-    return {**cluster.site.names, **{hostname: name for hostname, name in known.items() if name}}
+    return {**cluster.site.names, **names_of_slaves(cluster.site, state)}
 
 
 @question

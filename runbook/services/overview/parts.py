@@ -13,10 +13,12 @@ from runbook.secrets import mask
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.completeness import app_state
+from runbook.services.marathon.framework import FrameworkStanding
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
 from runbook.services.mesos.election import MasterView, judge_masters
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.host_slaves import slave_ports, slaves_by_host
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import election, leader_state, master_views
 from runbook.services.overview.daemon_states import (
@@ -106,10 +108,12 @@ def _with_framework(status: PartStatus, cluster: ClusterReading) -> PartStatus:
 
 def framework_problem(framework_id: str | None, leader: ClusterState) -> str:
     """Return what is wrong with Marathon's framework in the state of the leading master; empty if it is active."""
-    if any(item.id == framework_id and item.active for item in leader.frameworks):
-        return ""
-    removed = any(item.id == framework_id for item in leader.completed_frameworks)
-    return "Mesos has removed its framework" if removed else "its framework is not active in Mesos"
+    match FrameworkStanding.of(framework_id, leader):
+        case FrameworkStanding.ACTIVE:
+            return ""
+        case FrameworkStanding.REMOVED:
+            return "Mesos has removed its framework"
+    return "its framework is not active in Mesos"
 
 
 def ask_registry(cluster: ClusterReading) -> Iterator[PartStatus]:
@@ -174,10 +178,8 @@ def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
 
 def slaves_status(site: Site, leader: ClusterState) -> PartStatus:
     """Judge the slaves of a site by the state of the leading master."""
-    states, names = {host.name: "not registered" for host in site.having("mesos_slave")}, host_names(site, leader)
-    # A host is listed twice until its earlier registration times out: the active one counts.
-    for slave in sorted(leader.slaves, key=lambda slave: slave.active):
-        states[names.get(slave.hostname) or names.get(slave.address) or slave.hostname] = slave_state(slave)
+    slaves = slaves_by_host(leader, slave_ports(site), host_names(site, leader))
+    states = {name: slave_state(slave) if slave else "not registered" for name, slave in slaves.items()}
     active = sum(state == "active" for state in states.values())
     return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)
 

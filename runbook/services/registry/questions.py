@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from runbook.causes import ClusterReading, question
+from runbook.causes import Area, ClusterReading, question
+from runbook.causes.gaps import note
+from runbook.errors import ServiceError
 from runbook.services.common.http.client import Timeouts
 from runbook.services.registry.client import Registry
 
@@ -11,6 +13,13 @@ from runbook.services.registry.client import Registry
 def is_read_only(cluster: ClusterReading) -> bool:
     """Return whether the registry refuses writes. Raises ServiceError if it does not answer, and SecretError."""
     timeouts = Timeouts(read=cluster.patience) if cluster.patience else None
-    with Registry.of(cluster.site, timeouts=timeouts) as registry:
-        registry.ping()
-        return registry.is_read_only()
+    host = cluster.site.having("registry")[0].name
+    try:
+        with Registry.of(cluster.site, timeouts=timeouts) as registry:
+            registry.ping()
+            refuses_writes = registry.is_read_only()
+    except ServiceError as error:
+        note(Area.REGISTRY, host, error)
+        raise
+    note(Area.REGISTRY, host, refuses_writes)
+    return refuses_writes

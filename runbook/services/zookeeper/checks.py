@@ -10,7 +10,7 @@ import time
 import uuid
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from kazoo.client import KazooClient
@@ -82,6 +82,7 @@ class EnsembleMember:
     outdated: bool = False
     refuses_mntr: bool = False
     data: MemberData | None = None
+    error: ServiceError | None = field(default=None, compare=False, repr=False)
 
     @property
     def presence(self) -> Presence:
@@ -117,7 +118,7 @@ class EnsembleMember:
                 return replace(member, refuses_mntr=True)
             runs = member.stats is not None or isinstance(error, NotReady | UnexpectedAnswer)
             silent = not runs and presence_of(error) is not Presence.ABSENT
-            return replace(member, runs=runs, silent=silent, problem=error.message)
+            return replace(member, runs=runs, silent=silent, problem=error.message, error=error)
         # If it lost its leadership between the two answers, it has no followers.
         followers, synced = int(monitored.get("followers", 0)), int(monitored.get("synced_followers", 0))
         return replace(member, followers=followers, synced=synced)

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from runbook.causes import ClusterReading, question
+from runbook.causes import Area, ClusterReading, question
+from runbook.causes.gaps import Obstacle, note
 from runbook.concurrency import run_concurrently
 from runbook.errors import UnexpectedAnswer
 from runbook.services.zookeeper.checks import Ensemble
@@ -18,7 +19,11 @@ from runbook.services.zookeeper.client import four_letter_word, parse_mntr
 @question
 def ensemble(cluster: ClusterReading) -> Ensemble:
     """Return what each member reports. Raises nothing."""
-    return Ensemble.ask(cluster.site)
+    asked = Ensemble.ask(cluster.site)
+    for member in asked.members:
+        is_hidden = member in asked.unknown and not member.silent
+        note(Area.ZOOKEEPER, member.host, member.error, Obstacle.HIDDEN_PORT if is_hidden else None)
+    return asked
 
 
 @dataclass(frozen=True)

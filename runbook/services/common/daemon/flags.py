@@ -81,6 +81,8 @@ class Flags:
     declared: DesiredSettings = field(default_factory=dict)
     hostname: str | None = None
     """The name under which a slave is registered, if that is known."""
+    peers: tuple[HostParameters, ...] = field(default=(), repr=False, compare=False)
+    """The hosts whose daemons connect to this one by its `hostname`, as Marathon's standbys do to the leader."""
 
     @classmethod
     def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:

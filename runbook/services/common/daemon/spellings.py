@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from runbook.services.common.daemon import addresses
 from runbook.services.common.daemon.zk_url import ZkUrl
@@ -21,6 +21,25 @@ def same_machines(host: HostParameters, flag: str, value: str, other: str) -> bo
     if not (first and second) or first.path != second.path or len(first.members) != len(second.members):
         return False
     return _members(host, first) == _members(host, second)
+
+
+def why_peers_miss(resolved: Mapping[str, Sequence[str]]) -> str:
+    """Return why a daemon's peers cannot reach it by the name that it announces; empty if they can.
+
+    `resolved`: the addresses of that name on each peer. What the daemon's own host makes of it does not matter.
+    """
+    for peer, ips in resolved.items():
+        if not ips:
+            return f"does not resolve on {peer}"
+        if all(map(is_relative, ips)):
+            return f"is the loopback on {peer}"
+    return ""
+
+
+def resolved_on(hosts: Iterable[HostParameters], name: str) -> dict[str, Sequence[str]]:
+    """Return the addresses of a name on each of the hosts that answers."""
+    machines = {host.name: addresses.machine_of(host, name) for host in hosts}
+    return {host: machine.resolve(name) for host, machine in machines.items() if machine}
 
 
 def znode_path(url: str) -> str | None:

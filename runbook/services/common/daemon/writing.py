@@ -31,7 +31,7 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.protection import with_digest, without_digest
 from runbook.services.common.daemon.settings import DesiredSettings, Setting
-from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.daemon.znodes import ZnodeFlag, refusal_of_cluster
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.site import HostParameters, Role, Site
@@ -97,7 +97,10 @@ def declared_settings(source: FlagSource, site: Site, host: HostParameters) -> d
 
 def seen_from(site: Site, host: HostParameters, flags: Flags) -> Flags:
     """Return a daemon with its host, which resolves other spellings of machines, and with its declared settings."""
-    return replace(flags, host=host, declared=declared_settings(flags.source, site, host))
+    peers: tuple[HostParameters, ...] = ()
+    if flags.source.role == "marathon":
+        peers = tuple(peer for peer in site.having("marathon") if peer.name != host.name)
+    return replace(flags, host=host, peers=peers, declared=declared_settings(flags.source, site, host))
 
 
 # a role
@@ -246,7 +249,9 @@ def _same(name: str, value: str, desired: str, flags: Flags) -> bool:
         return True
     in_force = flags.effective.get(name)
     is_new_name = name == "hostname" and value != (flags.hostname or (in_force and in_force.value))
-    return flags.host is not None and not is_new_name and same_machines(flags.host, name, value, desired)
+    if flags.host is None or is_new_name or not same_machines(flags.host, name, value, desired):
+        return False
+    return name != "hostname" or not why_peers_miss(resolved_on(flags.peers, value))
 
 
 def _is_excluded(name: str, flags: Flags) -> bool:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from runbook.causes import ClusterReading, Kind, KnownCause, logged
+from runbook.causes.gaps import current_contacts
 from runbook.causes.rule import Rule
 from runbook.errors import ServiceError
 from runbook.facts import HostFacts
@@ -143,7 +144,7 @@ def log_rule(
         if daemon.process is None:
             return daemon.has_ended or (daemon.unit is None and daemon.container is None and daemon.is_installed)
         try:
-            return not works(daemon)
+            return not works(daemon) and not current_contacts().is_barred(kind.area, daemon.host.name)
         except ServiceError:
             return True
 

@@ -170,8 +170,6 @@ def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, rea
                     else ()
                 )
     finding = diagnose.explain_last_failure(app, delay, stderr, logs, name)
-    if finding.id in {cause.id for cause in task_failures.PULLS}:
-        return replace(finding, involves=tuple(registry.name for registry in site.having("registry")))
     if finding.id == task_failures.PORT_TAKEN.id and host is not None:
         return _with_holder(host, finding)
     return finding

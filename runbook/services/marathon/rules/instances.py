@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, logged
+from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, logged
+from runbook.causes.gaps import current_contacts
+from runbook.causes.rule import CannotTell
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.names import resolved_names
 from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.spellings import why_peers_miss
 from runbook.services.common.rules.log import log_rule, recent_lines
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView
+from runbook.services.marathon.framework import FrameworkStanding
 from runbook.services.marathon.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
 from runbook.services.marathon.questions import instance_views, joined
 from runbook.services.marathon.rules.daemon import MarathonDaemon
@@ -23,7 +27,7 @@ from runbook.services.mesos.log_causes import ANSWERS_LOST, LOG, STATUS, apply
 from runbook.services.mesos.questions import leader_state, leading
 from runbook.services.mesos.rules.daemons import MasterDaemon
 from runbook.services.mesos.rules.logs import naming_flag_files
-from runbook.services.mesos.rules.settings import FOREIGN_IP, OTHER_ZNODE, foreign_ip, other_znode, setting
+from runbook.services.mesos.rules.settings import FOREIGN_IP, OTHER_ZNODE, foreign_ip, other_znode, setting, unless_kept
 from runbook.wording import plural
 
 SILENT = KnownCause(
@@ -50,12 +54,13 @@ DISCONNECTED = KnownCause(
     on_host=LOG,
     source="mesos/elasticsearch#416",
     kind=Kind.EFFECT,
+    basis=Basis.ANSWER,
 )
 WRONG_NAME = KnownCause(
     "marathon.hostname-wrong",
     "Marathon announces a name at which the other instances cannot reach it",
-    hint="chapter 4 restores the value of the parameters, and restarts the instance",
-    command=apply(4),
+    hint="chapter 4 gives each such instance its address in the parameters, and restarts it; tasks keep running",
+    command="runbook apply SITE --chapters 4",
     source="d2iq-archive/marathon#1540",
 )
 STALLED = KnownCause(
@@ -107,12 +112,13 @@ def framework(cluster: ClusterReading) -> Iterator[Finding]:
     """Find a Marathon that has lost its framework. It answers and lists its tasks all the same."""
     view = next(filter(serves, instance_views(cluster)), None)
     if view is None or not cluster.site.having("mesos_master"):
-        return
+        raise CannotTell
     state = leader_state(cluster)
     entry = state.framework(view.framework_id)
-    if entry and entry.active:
+    standing = FrameworkStanding.of(view.framework_id, state)
+    if standing is FrameworkStanding.ACTIVE:
         return
-    if any(item.id == view.framework_id for item in state.completed_frameworks):
+    if standing is FrameworkStanding.REMOVED:
         yield FRAMEWORK_REMOVED.finding("", f"the leading master lists {view.framework_id} as completed")
         return
     evidence = f"{entry.id} at {entry.pid or entry.hostname} is not connected" if entry else "Mesos does not list it"
@@ -143,13 +149,13 @@ def flags_of_instance(cluster: ClusterReading, host: HostFacts) -> Iterator[Find
     peers = [peer for peer in site.having("marathon") if peer.name != host.name]
     if name is None or not peers or name.value == site.host(host.name).address:
         return
-    # The host itself may resolve its name to the loopback, as Debian does.
-    resolved = resolved_names(cluster.host(peers[0].name), [name.value])
-    addresses = next(iter(resolved.values()), (name.value,))
-    if not addresses:
-        yield WRONG_NAME.finding(host.name, f"{name} does not resolve on {peers[0].name}")
-    elif all(address.startswith("127.") for address in addresses):
-        yield WRONG_NAME.finding(host.name, f"{name} is the loopback on {peers[0].name}")
+    resolved = {}
+    for peer in peers:
+        with suppress(RunbookError):  # the other peers still tell
+            answers = resolved_names(cluster.host(peer.name), [name.value])
+            resolved[peer.name] = next(iter(answers.values()), (name.value,))
+    if problem := why_peers_miss(resolved):
+        yield unless_kept(site, flags, "hostname", WRONG_NAME.finding(host.name, f"{name} {problem}"))
 
 
 @host_rule(Area.MARATHON, "stalled standbys", STALLED, WILL_STALL)
@@ -157,5 +163,6 @@ def stalled(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find an instance of 1.1 that ignores the election since its session with ZooKeeper expired."""
     version = version_numbers(cluster.site.on(host.name).marathon.version)
     if version < (1, 2) and has_stalled(host, lambda: joined(cluster)):
-        cause = WILL_STALL if leaders(cluster) else STALLED
+        may_have_leader = leaders(cluster) or current_contacts().is_barred(Area.MARATHON, host.name)
+        cause = WILL_STALL if may_have_leader else STALLED
         yield cause.finding(host.name, "its log shows that it was defeated, and joined without offering leadership")

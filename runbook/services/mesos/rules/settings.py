@@ -16,10 +16,12 @@ from runbook.findings import Finding
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.zk_url import DIGEST, ZkUrl
+from runbook.services.common.machines import is_bridge
 from runbook.services.mesos.flags import MASTER, SLAVE, containerizers_of, flag_source, runs_docker
 from runbook.services.mesos.log_causes import apply
 from runbook.services.mesos.questions import election
-from runbook.site.as_found import found_flags
+from runbook.site import Site
+from runbook.site.as_found import flag_entry, found_flags
 
 _APPLY = apply("{chapter}")
 
@@ -63,9 +65,7 @@ def of_master(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     quorum = setting(flags, "quorum")
     if quorum and quorum.value.isdigit() and int(quorum.value) != site.quorum:
         finding = QUORUM.finding(host.name, f"{quorum}, expected {site.quorum}")
-        if "quorum" in found_flags(site, host.name, "mesos_master"):
-            finding = replace(finding, hint=f"first remove mesos_master.quorum from as_found; {finding.hint}")
-        yield finding
+        yield unless_kept(site, flags, "quorum", finding)
 
 
 @host_rule(Area.SLAVES, "flags", OTHER_ZNODE, FOREIGN_IP, NO_CONTAINERIZER)
@@ -81,6 +81,15 @@ def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     if host.value(PathStatus("/var/run/docker.sock")):  # chapter 3 leaves it out until chapter 5 has run
         flag = setting(flags, "containerizers")
         yield NO_CONTAINERIZER.finding(host.name, str(flag or "--containerizers is not set; the default is mesos"))
+
+
+def unless_kept(site: Site, flags: Flags, name: str, finding: Finding) -> Finding:
+    """Return a finding whose chapter is to correct a flag. If as_found keeps the wrong value, the hint begins there."""
+    role, flag = flags.source.role, setting(flags, name)
+    kept = found_flags(site, finding.subject, role)
+    if name not in kept or flag is None or kept[name] not in (None, DIGEST.sub("", flag.value)):
+        return finding
+    return replace(finding, hint=f"first remove {flag_entry(role, name)} from as_found; {finding.hint}")
 
 
 def setting(flags: Flags, name: str) -> ConfiguredFlag | None:
@@ -112,7 +121,7 @@ def other_znode(
             "Tasks that it has under the masters at the other place are lost"
         )
         finding = replace(finding, hint=hint, command=command, command_host=host.name)
-    yield finding
+    yield unless_kept(cluster.site, flags, name, finding)
 
 
 def _is_in_use(cluster: ClusterReading) -> bool:
@@ -159,15 +168,23 @@ def own_addresses(host: HostFacts) -> set[str]:
 
 
 def foreign_ip(cluster: ClusterReading, host: HostFacts, flags: Flags, name: str, *, chapter: int) -> Iterator[Finding]:
-    """Yield a finding if a daemon is to listen at an address that its host lacks, or at the loopback."""
+    """Yield a finding if a daemon is to listen at an address that its host lacks, or that only its host reaches."""
     flag, process = setting(flags, name), flags.launch.process
     if flag is None or flag.value in ("0.0.0.0", cluster.site.host(host.name).address):
         return
     if process and process.container:
         return
-    if flag.value.startswith("127."):
-        if len(cluster.site.hosts) > 1:
-            yield FOREIGN_IP.finding(host.name, f"{flags.source.unit}: {flag} is the loopback", chapter=chapter)
-    elif flag.value not in own_addresses(host):
-        evidence = f"{flags.source.unit}: {flag} is no address of {host.name}"
-        yield FOREIGN_IP.finding(host.name, evidence, chapter=chapter)
+    if problem := _why_unreachable(host, flag.value, has_peers=len(cluster.site.hosts) > 1):
+        finding = FOREIGN_IP.finding(host.name, f"{flags.source.unit}: {flag} {problem}", chapter=chapter)
+        yield unless_kept(cluster.site, flags, name, finding)
+
+
+def _why_unreachable(host: HostFacts, address: str, *, has_peers: bool) -> str:
+    if address.startswith("127."):
+        return "is the loopback" if has_peers else ""
+    interface = next((interface for interface, own in host.need(Interfaces()) if own == address), None)
+    if interface is None:
+        return f"is no address of {host.name}"
+    if has_peers and is_bridge(interface):
+        return f"is the address of {interface}, a bridge for containers"
+    return ""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
 from runbook.findings import Finding, Severity
+from runbook.services.mesos.host_slaves import slave_ports, slaves_by_host
 from runbook.services.mesos.log_causes import LOG, OF_THE_PAST
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.questions import is_down, leader_state, slave_hosts
@@ -46,8 +47,5 @@ def registration(cluster: ClusterReading) -> Iterator[Finding]:
 
 @question
 def registrations(cluster: ClusterReading) -> dict[str, SlaveRecord | None]:
-    """Return the slave of each host, or None. Of several the active one counts. Raises ServiceError."""
-    slaves: dict[str, SlaveRecord | None] = {host.name: None for host in cluster.site.having("mesos_slave")}
-    for slave in sorted(leader_state(cluster).slaves, key=lambda slave: slave.active):
-        slaves[slave_hosts(cluster).get(slave.hostname, slave.hostname)] = slave
-    return slaves
+    """Return the slave of each host, or None. Raises ServiceError."""
+    return slaves_by_host(leader_state(cluster), slave_ports(cluster.site), slave_hosts(cluster))

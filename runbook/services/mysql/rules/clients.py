@@ -15,8 +15,10 @@ from typing import NamedTuple
 from pymysql.constants import ER
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.causes.gaps import note
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError, StatementRefused
 from runbook.findings import Finding, Severity
+from runbook.remote.presence import failed_tunnel
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.docker.rules.published import blocked, suspended
 from runbook.services.mysql.client import ANSWER_TIMEOUT, Account, MySqlServer, MySqlSession
@@ -133,7 +135,10 @@ def server_state(cluster: ClusterReading) -> ServerState:
         return ServerState()
     port = container.port_for(site.mysql.container_port)
     server = MySqlServer(data_host(site).address, port, container.app, cluster.patience or ANSWER_TIMEOUT)
-    return ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
+    state = ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
+    for error in filter(failed_tunnel, state.errors):
+        note(Area.MYSQL, data_host(site).name, error)
+    return state
 
 
 def ask(server: MySqlServer, root: Account, user: Account, database: str | None) -> ServerState:

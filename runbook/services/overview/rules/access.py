@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from paramiko.ssh_exception import NoValidConnectionsError
-
-from runbook.causes import Area, ClusterReading, KnownCause, host_rule
-from runbook.errors import HostTimeout, HostUnreachable, RunbookError
+from runbook.causes import Area, Basis, ClusterReading, KnownCause, host_rule
+from runbook.causes.gaps import Obstacle, obstacle_of
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.system import Uname
 from runbook.findings import Finding
@@ -19,6 +17,7 @@ UNREACHABLE = KnownCause(
     "the operation change_members",
     command="ping -c 3 {address}",
     source="provoked on the lab with a frozen node",
+    basis=Basis.SILENCE,
 )
 
 
@@ -26,15 +25,7 @@ UNREACHABLE = KnownCause(
 def answers(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find a host that is silent. A refused login tells nothing about the cluster: it leaves the host unexamined."""
     answer = host[Uname()]
-    if isinstance(answer, Unknown) and answer.error is not None and _is_silence(answer.error):
+    if isinstance(answer, Unknown) and answer.error is not None and obstacle_of(answer.error) is Obstacle.SILENCE:
         yield UNREACHABLE.finding(host.name, str(answer), address=cluster.site.host(host.name).address)
     else:
         host.need(Uname())
-
-
-def _is_silence(error: RunbookError) -> bool:
-    if type(error) is not HostUnreachable and not isinstance(error, HostTimeout):
-        return False
-    cause = error.__cause__
-    causes = list(cause.errors.values()) if isinstance(cause, NoValidConnectionsError) else [cause]
-    return not any(isinstance(cause, ConnectionRefusedError) for cause in causes)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
+from runbook.causes.gaps import note
 from runbook.concurrency import run_concurrently
 from runbook.errors import ServiceError
 from runbook.facts import HostFacts
@@ -117,7 +118,10 @@ def listings(cluster: ClusterReading) -> Mapping[str, CheckOutcome | ServiceErro
         with Registry.of(cluster.site) as registry:
             return host.name, compare(listing, registry)
 
-    return dict(run_concurrently(ask, cluster.site.having("registry_web")))
+    answers = dict(run_concurrently(ask, cluster.site.having("registry_web")))
+    for name, answer in answers.items():
+        note(Area.WEB_UI, name, answer)
+    return answers
 
 
 @host_rule(Area.WEB_UI, "container and list", *CAUSES, *OF_JAVA, OTHER_REGISTRY, VARIABLES_IGNORED, CUT_OFF, NOT_LISTED)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from runbook.causes import Area, ClusterReading, KnownCause, host_rule, logged
+from runbook.causes.gaps import current_contacts
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.findings import Finding, Severity
@@ -42,6 +43,8 @@ def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     member = ZooKeeperDaemon(cluster, host)
     if member.serves or (member.process is None and not member.has_ended):
         return
+    if member.process is not None and current_contacts().is_barred(Area.ZOOKEEPER, host.name):
+        return  # it may serve, and then its complaints are of the past
     complaints = member.complaints
     if _is_explained(member):
         return

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
+from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
 from runbook.facts import HostFacts
 from runbook.findings import Finding
 from runbook.services.common.rules import network
@@ -31,6 +31,7 @@ SEVERAL_LEADERS = KnownCause(
     command=_VERIFY,
     source=_SOURCE,
     kind=Kind.EFFECT,
+    basis=Basis.ANSWER,
 )
 STANDALONE = KnownCause(
     "zookeeper.standalone",
