@@ -82,7 +82,7 @@ class Doubts:
         return [_finding(gaps) for gaps in by_hint.values()]
 
     def silent_services(self) -> Iterator[PlacedFinding]:
-        """Yield a finding for each service with silent daemons, except on hosts whose ports all fail like that of SSH."""
+        """Yield a finding for each service with silent daemons, unless SSH to their host fails in the same way."""
         silent = [gap for gap in self._sorted() if not _is_on_the_way(gap) and not self._is_like_login(gap)]
         for area in Area:
             if gaps := [gap for gap in silent if gap.area is area]:

@@ -88,7 +88,7 @@ def test_what_hangs_is_awaited_once_and_briefly(search: Search, executions: list
     ]
     assert [batch.seconds for batch in of_docker] == [5]
     assert sum(name == "node3" for name, _ in executions) == 1
-    assert [finding.subject for finding in result.roots] == ["node1", "node2", "node3"]
+    assert [finding.subject for finding in result.roots] == ["node3", "node1", "node2"]
     assert not result.has_cause
 
 
