@@ -12,6 +12,7 @@ from runbook.causes import ClusterReading
 from runbook.causes.rule import Rule
 from runbook.facts import HostFacts, Unknown
 from runbook.findings import Finding
+from runbook.services.common.rules.guarded import refused_start
 from runbook.site import Site
 
 
@@ -33,6 +34,7 @@ class ModelCluster(ClusterReading):
         super().__init__(site, **options)
         self.models = dict(hosts or {})
         self.given = {asked.__wrapped__: answer for asked, answer in (answers or {}).items()}
+        self.given.setdefault(refused_start.__wrapped__, None)  # the guards of the chapters allow each start
         self.derived = {asked.__wrapped__ for asked in derived}
 
     def host(self, name: str) -> HostFacts:

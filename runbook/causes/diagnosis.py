@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from runbook.causes.areas import ROLE, Area, only_runs_tasks
 from runbook.causes.catalogue import all_rules
 from runbook.causes.cause import Kind, KnownCause
+from runbook.causes.commands import for_platform
 from runbook.causes.deferring import NotReadYet, deferred, read_together
 from runbook.causes.doubts import NO_ACCESS, Doubts, RuleFinding
 from runbook.causes.gaps import Contacts, note_failure, noting
@@ -218,6 +219,8 @@ class _Run:
         for finding in result.findings:
             cause = causes[finding.id]
             filled = for_site(finding, self._cluster.site)
+            if finding.command_host in self._examined:
+                filled = for_platform(filled, self._cluster.host(finding.command_host))
             placed = PlacedFinding(filled, result.rule.area, cause.kind, cause.is_planned, cause.follows)
             yield RuleFinding(placed, cause.basis, result.contacts)
 

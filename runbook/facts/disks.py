@@ -77,6 +77,34 @@ class QuickUsage(DiskUsage):
 
 
 @dataclass(frozen=True)
+class LargeFiles(SingleFact[Mapping[str, int]]):
+    """The bytes that each file longer than `kilobytes` takes, by path; as far as a search of 3 s finds them.
+
+    The `directories` are searched in their order, each on its own file system.
+    """
+
+    kilobytes: int
+    directories: tuple[str, ...]
+
+    program = "du"
+    script = """\
+least=$1; shift
+timeout 3 find -H "$@" -xdev -type f -size "+${least}k" -exec du -k0 -- {} ';'
+case $? in (0|124) exit 0;; (*) exit 1;; esac"""
+    statuses = (0, 1)  # a directory may be missing, and files may be removed meanwhile
+
+    @property
+    def arguments(self) -> Sequence[str]:
+        return [str(self.kilobytes), *self.directories]
+
+    def read(self, fetched: Fetched) -> Mapping[str, int]:
+        rows = [row.split("\t", 1) for row in fetched.out.split("\0") if row]
+        if not rows:  # the search may have been cut short, so this proves nothing
+            raise ValueError("no file is listed")
+        return {path: int(kilobytes) * 1024 for kilobytes, path in rows}
+
+
+@dataclass(frozen=True)
 class XfsHasFileTypes(SingleFact[bool]):
     """Whether the XFS at a mount point has `ftype=1`, which overlay needs. CentOS 7.2 creates it without."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
@@ -56,25 +56,9 @@ class FilterRule:
         return next((value for option, value, _ in self._options() if option in ("-j", "-g")), "")
 
     @property
-    def deletion(self) -> str:
-        """The command that deletes it."""
-        return shlex.join(["iptables", "-D", *self.words[1:]])
-
-    @property
     def is_selective(self) -> bool:
         """Whether it names the ports or the hosts that it matches, rather than those that it spares."""
         return bool(self._named(_ADDRESSES + _PORTS))
-
-    @property
-    def is_about_hosts(self) -> bool:
-        """Whether it names hosts, and no port."""
-        return bool(self._named(_ADDRESSES)) and not self._named(_PORTS)
-
-    def cuts_off(self, addresses: Iterable[str]) -> bool:
-        """Return whether it discards all packets from or to exactly one of these hosts."""
-        hosts = {f"{address}/32" for address in addresses}
-        is_own = self.chain in ("INPUT", "OUTPUT") and self.target in _DISCARDING
-        return is_own and self.is_about_hosts and hosts.issuperset(self._named(_ADDRESSES))
 
     def matches(self, packet: Packet) -> bool:
         """Return whether it matches a packet. With a condition that is not understood, only one that discards does."""

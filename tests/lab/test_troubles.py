@@ -72,6 +72,7 @@ def test_trouble_is_named_and_its_hint_repairs_it(
         assert trouble.mentions in first.text
         assert first.row <= ROWS
 
+        choose(trouble.before, cluster)
         follow(first, terminal, cluster)
         for finding in others:
             if finding.subject in trouble.also_on and finding.id == trouble.cause:

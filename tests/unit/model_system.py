@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from model_host import ModelHost
 
-from runbook.facts.disks import Disk, DiskSpace, QuickUsage, XfsHasFileTypes
+from runbook.facts.disks import Disk, DiskSpace, LargeFiles, QuickUsage, XfsHasFileTypes
 from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
 from runbook.facts.processes import WorkingDirectories
 from runbook.facts.system import Capacity, HostCapacity, LoadableModule, ProgramPath, ProgramVersion
@@ -39,6 +39,7 @@ def with_system(host: ModelHost, *addresses: str, names: Mapping[str, str] | Non
         ProgramVersion: None,
         Disk: disk(100 * GB),
         QuickUsage: None,
+        LargeFiles: {},
         XfsHasFileTypes: True,
         LoadableModule: True,
         WorkingDirectories: ("/",),

@@ -9,6 +9,6 @@ FREE_DOCKER_SPACE = (
 )
 RESTART_HARM = (
     "That ends all containers on {host}, also those of databases and daemons: check their quorum, and drain the host "
-    "first (operation drain_slaves)"
+    "first (operation drain_slaves). Only then run `systemctl restart docker`"
 )
 """Follows the advice to restart Docker, in the hint of a known cause."""

@@ -85,13 +85,14 @@ def app_from_file(path: str | Path) -> App:
     return read_app(path)
 
 
-_TASK = re.compile(r"(?P<app>.+?)\.(?:instance-|marathon-)?[0-9a-f]{8}-[0-9a-f-]{27}(?:\._.+)?")
+_TASK = re.compile(r"(?P<app>.+?)\.(?:instance-|marathon-)?[0-9a-f]{8}-[0-9a-f-]{27}(?:\._.+|\.\d+)?")
 
 
 def app_of_task(task_id: str) -> str | None:
     """Return the id of the app to which a task belongs; None for a task of another framework.
 
     `/shop/web` has the tasks `shop_web.UUID`, and in later versions of Marathon `shop_web.instance-UUID._app.1`.
+    From 1.4.7 to 1.5, a task with a persistent volume is `shop_web.UUID.ATTEMPT`.
     """
     match = _TASK.fullmatch(task_id)
     return app_id(match["app"].replace("_", "/")) if match else None

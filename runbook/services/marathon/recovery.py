@@ -38,6 +38,7 @@ from runbook.services.marathon.tables import Task, task_place
 from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.slave_tasks import latest_runs
 from runbook.site import Site
 from runbook.wording import plural
 
@@ -286,7 +287,7 @@ def _lost_tasks(
     ]
     places = {failure["slaveId"]: failure["host"] for failure in failures if failure.get("slaveId")}
     losses: dict[str, LostTask] = {}
-    for task in (task for framework in state.frameworks for task in framework.all_tasks):
+    for task in latest_runs(task for framework in state.frameworks for task in framework.all_tasks).values():
         gone, app = task.state in GONE, app_of_task(task.id)
         if app is None or not (gone or task.is_live):
             continue

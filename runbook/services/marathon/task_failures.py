@@ -102,7 +102,7 @@ REVEALED = (
     _revealed(
         "user-missing",
         "the user of the task does not exist on its host",
-        r"Failed to get user information for|unable to find user",
+        r"Failed to get user information for|unable to find user|No such user",
         "create that user on {host}, or correct the user of {app}",
         "Mesos, src/slave/containerizer/mesos/launch.cpp",
     ),
@@ -123,8 +123,9 @@ def _ended(name: str, cause: str, hint: str, source: str, follows: Area | None =
 
 KILLED = _ended(
     "killed",
-    "tasks are killed, often for lack of memory",
-    "look for oom-killer in dmesg on {host}, and raise mem of {app}, which is {mem} MB",
+    "tasks are killed",
+    "a restart of Docker and `docker kill` cause this too. Only if dmesg on {host} shows oom-killer, raise mem of "
+    "{app}, which is {mem} MB",
     "signal(7): 137 is 128 + KILL",
 )
 NO_COMMAND = _ended(

@@ -33,7 +33,7 @@ ANSWERS_LOST = KnownCause(
     hint="check that the masters reach the host's address, which chapters 3 and 4 set as ip and LIBPROCESS_IP",
     on_host=LOG,
     source="Mesos, src/master/master.cpp",
-    pattern=re.compile(r"already registered, resending acknowledgement"),
+    pattern=re.compile(r"already (?:registered|subscribed), resending acknowledgement"),
     kind=Kind.EFFECT,
     at_least=3,
 )

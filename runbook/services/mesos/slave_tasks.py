@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from runbook.services.mesos.model import ClusterState, TaskRecord
 
@@ -15,11 +15,32 @@ def live_tasks(leader: ClusterState) -> dict[str, tuple[TaskRecord, ...]]:
     return {slave_id: tuple(group) for slave_id, group in tasks.items()}
 
 
+def latest_runs(tasks: Iterable[TaskRecord]) -> dict[str, TaskRecord]:
+    """Return the live entry of each task id, or else the one that ended last.
+
+    Up to Marathon 1.4.6, a task with a persistent volume keeps its id when it is launched again. Mesos lists each run.
+    """
+    return {task.id: task for task in sorted(tasks, key=lambda task: (task.is_live, task.ended or 0.0))}
+
+
 def ended_tasks(before: Iterable[TaskRecord], leader: ClusterState, destroyed: Iterable[str] = ()) -> list[TaskRecord]:
     """Return those of the tasks `before` that no longer run, unless they completed their work.
 
     `destroyed` holds the executors whose containers the slave has destroyed, which the leader learns only later. The
     executor of a command or a Docker task has the id of the task.
     """
-    well = {task.id for task in leader.all_tasks if task.is_live or task.state == "TASK_FINISHED"}.difference(destroyed)
-    return [task for task in before if task.id not in well]
+    runs: dict[str, list[TaskRecord]] = {}
+    for task in leader.all_tasks:
+        runs.setdefault(task.id, []).append(task)
+    gone = set(destroyed)
+    return [task for task in before if task.id in gone or not _is_well(task, runs.get(task.id, []))]
+
+
+def _is_well(before: TaskRecord, runs: Sequence[TaskRecord]) -> bool:
+    """Return whether a task still runs or has finished. An entry that has ended since `before` is its own run."""
+    if before.ended is not None:
+        ends = [run for run in runs if not run.is_live and (run.ended or 0.0) > before.ended]
+        if ends:
+            return all(run.state == "TASK_FINISHED" for run in ends)
+    latest = latest_runs(runs).get(before.id)
+    return latest is not None and (latest.is_live or latest.state == "TASK_FINISHED")

@@ -34,7 +34,7 @@ TROUBLES = [
         source="moby/moby#41268",
         plant=on(HOST, keep(SETTINGS), f"sed -i 's/]$/],/' {SETTINGS}", f"{RESTART} || true"),
         is_there=fails(HOST, "systemctl is-active docker"),
-        undo=on(HOST, put_back(SETTINGS, RESTART), f"rm -f {SETTINGS}.invalid"),
+        undo=on(HOST, put_back(SETTINGS, RESTART)),
         cause="docker.settings-invalid",
         mentions=SETTINGS,
         daily=True,
@@ -48,6 +48,7 @@ TROUBLES = [
         undo=on(HOST, f"iptables -S DOCKER || {{ {RESTART}; }}"),
         cause="docker.chains-gone",
         mentions="DOCKER",
+        after=Choice("that the containers of the host may end", on(HOST, RESTART)),
         daily=True,
     ),
     Trouble(
@@ -68,6 +69,7 @@ TROUBLES = [
         undo=on(HOST, f"docker rm -f {ORPHAN}"),
         cause="app.orphan-container",
         mentions=ORPHAN,
+        after=Choice("that nothing uses it", on(HOST, f"docker stop -t 1 {ORPHAN}")),
         daily=True,
     ),
     Trouble(

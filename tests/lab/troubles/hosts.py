@@ -53,6 +53,7 @@ def _names(edit: str) -> str:
 
 
 _NO_LIMIT = f"[ ! -e {LIMIT} ] || {{ rm -r {LIMIT.rpartition('/')[0]}; systemctl daemon-reload; }}"
+_NO_EXCEPTIONS = "iptables -S | sed -n '/^-A INPUT -s .* -d .* -j ACCEPT$/s/^-A/iptables -D/p' | sh"
 _NO_HOLDER = "! systemctl is-active -q other-web || systemctl stop other-web"
 
 TROUBLES = [
@@ -98,9 +99,10 @@ TROUBLES = [
         source="31z4/zookeeper-docker#35",
         plant=on(HOST, f"iptables -I {ELECTION}", STOP, START),
         is_there=succeeds(HOST, "echo srvr | nc localhost 2181 | grep 'not currently serving'"),
-        undo=on(HOST, without_rule(ELECTION), START),
+        undo=on(HOST, _NO_EXCEPTIONS, without_rule(ELECTION), START),
         cause="daemon.blocked",
         mentions="3888",
+        after=Choice("that the rule has no purpose", on(HOST, without_rule(ELECTION))),
     ),
     Trouble(
         name="snapshots-fill-the-disk",
@@ -137,6 +139,7 @@ TROUBLES = [
         undo=on(HOST, _NO_HOLDER, "systemctl restart marathon"),
         cause="daemon.port-taken",
         mentions="ncat",
+        after=Choice("that nothing needs the other program", on(HOST, _NO_HOLDER, "systemctl restart marathon")),
     ),
     Trouble(
         name="inodes-are-used-up",
@@ -159,9 +162,10 @@ TROUBLES = [
         source="d2iq-archive/marathon#1140",
         plant=on(HOST, f"iptables -I {MASTER}"),
         is_there=lambda cluster: cluster.get(HOST, "mesos-master", "/version") is None,
-        undo=on(HOST, without_rule(MASTER)),
+        undo=on(HOST, _NO_EXCEPTIONS, without_rule(MASTER)),
         cause="daemon.blocked",
         mentions="8150",
+        after=Choice("that the workstation needs the port too", on(HOST, without_rule(MASTER))),
     ),
     Trouble(
         name="daemon-killed-for-memory",
@@ -175,6 +179,7 @@ TROUBLES = [
         undo=on(HOST, _NO_LIMIT, "systemctl restart marathon"),
         cause="daemon.out-of-memory",
         mentions=LIMIT,
+        after=Choice("the new limit", on(HOST, _NO_LIMIT, "systemctl restart marathon")),
     ),
     Trouble(
         name="too-many-open-files",
@@ -193,6 +198,8 @@ TROUBLES = [
         undo=on(HOST, STOP, real_disk(DATA), START),
         cause="host.read-only",
         mentions=DATA,
-        after=Choice("that the disk is sound, so that the member may start", on(HOST, START)),
+        after=Choice(
+            "that the disk is sound, so that the member may start", on(HOST, f"mount -o remount,rw {DATA}", START)
+        ),
     ),
 ]

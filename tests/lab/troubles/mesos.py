@@ -6,7 +6,7 @@ from soak.cluster import Cluster
 from soak.schedule import HOSTS
 
 from troubles import apps
-from troubles.trouble import HOST, Trouble, fails, in_turn, keep, keeps_ending, on, put_back
+from troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, keeps_ending, on, put_back
 
 RESOURCES = "/etc/mesos-slave/resources"
 CONTAINERIZERS = "/etc/mesos-slave/containerizers"
@@ -92,6 +92,7 @@ TROUBLES = [
         undo=on(HOST, put_back(ZK, RESTART_SLAVE)),
         cause="mesos.zk-url-wrong",
         mentions="mesos-test",
+        before=Choice("that its tasks at the other place may end", on(HOST, "systemctl stop mesos-slave")),
     ),
     Trouble(
         name="unit-not-enabled",

@@ -34,7 +34,7 @@ class Trouble:
     also_on: further hosts with the same cause, whose hints are followed too.
     mentions: what the finding must contain to be about this object.
     daily: `status` sees nothing wrong, so the daily check must name it.
-    after: a choice that is made after the printed command.
+    before, after: a choice that is made before or after the printed command.
     """
 
     name: str
@@ -47,6 +47,7 @@ class Trouble:
     subject: str = HOST
     also_on: tuple[str, ...] = ()
     daily: bool = False
+    before: Choice | None = None
     after: Choice | None = None
 
 

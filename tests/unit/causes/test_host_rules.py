@@ -24,7 +24,8 @@ from runbook.causes.rule import CannotTell, Rule
 from runbook.causes.thresholds import Thresholds
 from runbook.errors import AuthenticationRefused, HostUnreachable
 from runbook.facts import FactUnknown, Unknown
-from runbook.facts.disks import Disk, DiskSpace, QuickUsage
+from runbook.facts.containers import ContainerDetails, InspectedContainer
+from runbook.facts.disks import Disk, DiskSpace, LargeFiles, QuickUsage
 from runbook.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.facts.names import NameAddresses
 from runbook.facts.system import BOOT_ID, ClockReading, HostPlatform
@@ -129,6 +130,31 @@ def test_the_hint_is_about_what_the_full_disk_holds_by_the_daemons_own_settings(
     assert finding.next_step == "next (on node1): du -axk '/srv/txn logs' | sort -n | tail -n 20"
 
 
+def test_the_log_of_a_container_is_named_and_emptied_if_it_fills_the_disk() -> None:
+    name = "a" * 64
+    log = f"/var/lib/docker/containers/{name}/{name}-json.log"
+    host = machine(used=99_999_000)
+    host.given[LargeFiles] = {log: 40 * 10**9, "/sandbox/stdout": 41 * 10**9}
+    host.given[InspectedContainer(name)] = ContainerDetails({"Config": {"Env": ["MARATHON_APP_ID=/chatty"]}})
+    finding = found(disks.room, host)["host.disk-full"]
+    assert "the log of a container of /chatty takes" in finding.evidence
+    assert finding.command == f"truncate -c -s 0 {log}"
+
+
+def test_any_other_large_file_is_only_named() -> None:
+    host = machine(used=99_999_000)
+    host.given[LargeFiles] = {"/opt/mysql/ibdata1": 90 * 10**9, "/var/log/lastlog": 4096}
+    finding = found(disks.room, host)["host.disk-full"]
+    assert finding.evidence.endswith(" in /opt/mysql/ibdata1")
+    assert finding.command.startswith("du ")
+
+
+def test_only_a_full_disk_is_searched() -> None:
+    host = machine(used=99_000_000)
+    host.given[LargeFiles] = lambda _: pytest.fail("searched")
+    assert list(found(disks.room, host)) == ["host.disk-filling"]
+
+
 @pytest.mark.parametrize(("free", "cause"), [(900, "host.inodes-filling"), (0, "host.inodes-full")])
 def test_inodes_run_out(free: int, cause: str) -> None:
     host = machine()
@@ -140,7 +166,7 @@ def test_the_last_mount_at_a_place_decides_whether_it_is_read_only() -> None:
     mounts = "rootfs / rootfs rw 0 0\n/dev/sda1 / xfs {},relatime 0 0\n/dev/sr0 /media iso9660 ro 0 0\n"
     assert found(disks.writable, machine().write("/proc/mounts", mounts.format("rw"))) == {}
     (finding,) = found(disks.writable, machine().write("/proc/mounts", mounts.format("ro"))).values()
-    assert finding.command == "mount -o remount,rw /"
+    assert (finding.command, "`mount -o remount,rw /`" in finding.hint) == ("dmesg | tail -n 50", True)
 
 
 @pytest.mark.parametrize(
@@ -243,7 +269,7 @@ CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack_"
             {"/proc/sys/net/ipv4/ip_forward": "0\n", "/proc/net/dev": "docker0: 0 0\n"},
             "sysctl -w net.ipv4.ip_forward=1",
         ),
-        (network.routes, {"/proc/net/route": ROUTES.format("020200C0", "FFFFFFFF")}, "ip route del 192.0.2.2/32"),
+        (network.routes, {"/proc/net/route": ROUTES.format("020200C0", "FFFFFFFF")}, "ip route show 192.0.2.2/32"),
         (network.routes, {"/proc/net/route": ROUTES.format("000000C0", "000000FF")}, None),
         (network.routes, {"/sys/class/net/lo/flags": "0x8\n"}, "ip link set lo up"),
         (network.names, {"/etc/hosts": "127.0.1.1 node1\n"}, "grep -n -F node1 /etc/hosts"),

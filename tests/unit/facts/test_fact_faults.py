@@ -18,7 +18,7 @@ from runbook.facts import Fact, FactUnknown, Found, Unknown
 from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
 from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer, RunningContainers
 from runbook.facts.contents import FilesContaining, FileStart
-from runbook.facts.disks import Disk, DiskUsage, QuickUsage, XfsHasFileTypes
+from runbook.facts.disks import Disk, DiskUsage, LargeFiles, QuickUsage, XfsHasFileTypes
 from runbook.facts.docker import DaemonHelp, DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import (
@@ -128,6 +128,7 @@ PROGRAMS = {
     ProgramVersion("mesos-slave"): ("mesos-slave",),
     ProvidedVersions("java"): ("rpm",),
     Providers(("java",)): ("rpm",),
+    LargeFiles(0, ("/etc/default",)): ("find", "du"),
     QuickUsage("/etc/default"): ("du",),
     ReaderId(): ("id",),
     RealPath("/etc"): ("readlink",),

@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
@@ -53,6 +53,8 @@ class DaemonContainer:
     name: str
     details: ContainerDetails | None = field(default=None, repr=False)
     process: ProcessDetails | None = field(default=None, repr=False)
+    rivals: tuple[str, ...] = field(default=(), repr=False)
+    """While the daemon is down: the other containers that could be its own."""
 
     @property
     def program(self) -> str:
@@ -202,9 +204,10 @@ def _without_daemon(site: Site, host: HostFacts, role: Role) -> DaemonContainer 
         for details in host.existing(InspectedContainer(row.id) for row in similar)
         if details.is_reachable and SANDBOX not in details.environment and details.name not in others
     ]
-    for container in sorted(containers, key=lambda container: container.is_stopped):
-        if container.is_stopped or _serves(site, host, container):
-            return container
+    candidates = [container for container in containers if container.is_stopped or _serves(site, host, container)]
+    if candidates:
+        chosen, *rivals = sorted(candidates, key=lambda container: container.is_stopped)
+        return replace(chosen, rivals=tuple(rival.name for rival in rivals))
     for file, command in _docker_commands(host):
         if re.search(image, command) and file.path != _RC_LOCAL.path:
             return DaemonContainer(role, f"of {file.name}")

@@ -18,13 +18,17 @@ from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.daemons import DAEMON_PROCESSES, ProcessSearch
 from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD
-from runbook.facts.files import PathStatus
+from runbook.facts.files import FileText, PathStatus
 from runbook.facts.processes import ProcessDetails, Processes
-from runbook.facts.system import Clock, Platform
+from runbook.facts.system import Clock, Platform, SupportLevel
 from runbook.facts.units import Enablement, Unit, UnitState
 from runbook.findings import Finding
+from runbook.remote.engine.guarding import daemon_support
+from runbook.secrets import mask
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
+from runbook.services.common.rules.guarded import refused_start
 from runbook.site import Role, Site
+from runbook.steps.services import Guard
 
 ROLLOUT = "runbook apply SITE --chapters {chapter} --hosts {host}"
 
@@ -50,8 +54,10 @@ class HostDaemon:
     callers: ClassVar[tuple[Role, ...]] = ()
     """The roles that connect to its `port`."""
     port_flag: ClassVar[str] = ""
-    start_warning: ClassVar[str] = ""
-    """What any start by hand can cost."""
+    start_by_hand: ClassVar[str] = ""
+    """What a person must check before a start that no chapter can make."""
+    guard_needs_files: ClassVar[bool] = True
+    """Whether its guard reads its files on the host, which a daemon in a container does not use."""
     blocks: ClassVar[Mapping[str, KnownCause]] = {}
     """The drop-ins with which an operation keeps it down, by path."""
 
@@ -194,8 +200,22 @@ class HostDaemon:
         """Whether it is known to be down for maintenance."""
         return False
 
-    def why_not_to_start(self, finding: Finding) -> str:
-        """Return the harm that a start could do once `finding` is repaired; empty if none. Raises RunbookError."""
+    def guard(self) -> Guard | None:
+        """Return the guard of the step with which its chapter starts it; None if that has none."""
+        return None
+
+    def require_former_state(self) -> None:
+        """Raise RunbookError unless a start only resumes its work. Unlike a chapter, a hint founds no new cluster."""
+
+    @property
+    def manual_job(self) -> str:
+        """The file that keeps Upstart from starting it at boot; empty if there is none. Source: init(5)."""
+        if self.host.need(Platform()).has_systemd:
+            return ""
+        files = self.host.existing(FileText(f"/etc/init/{self.name}.{suffix}") for suffix in ("override", "conf"))
+        for file in files:
+            if stanzas := re.findall(r"(?m)^\s*(manual|start on)(?=\s|$)", file.text):
+                return file.path if stanzas[-1] == "manual" else ""
         return ""
 
     def why_not_at_boot(self) -> str:
@@ -206,7 +226,7 @@ class HostDaemon:
             policy = self.container.details.restart_policy
             return f"{self.container}, with the restart policy {policy}, and no enabled unit starts it"
         if self.unit is None or self.unit.load == "not-found":
-            return ""
+            return f"{self.manual_job} has the line `manual`" if self.manual_job else ""
         enablement = self.host.need(Enablement(self.unit_name))
         return f"{self.unit_name}.service is {enablement}" if enablement.startswith(("disabled", "masked")) else ""
 
@@ -216,28 +236,62 @@ class HostDaemon:
         known["port"] = str(next(iter(self.ports), ""))
         return cause.finding(self.host.name, evidence, **{**known, **values})  # type: ignore[arg-type]
 
-    def then_start(self, finding: Finding, repair: str = "") -> Finding:
+    @property
+    def manual_start(self) -> str:
+        """The start that a finding prints."""
+        return self.start_command
+
+    @property
+    def prefers_chapter(self) -> bool:
+        """Whether a start that needs no repair is left to the chapter."""
+        return False
+
+    def then_start(self, finding: Finding, repair: str = "", *, writes: tuple[str, ...] = ()) -> Finding:
         """Return a finding whose command is `repair` on the host, followed by the start if the daemon is down.
 
-        Such a start passes no guard. If it could do harm, the hint says so, and the command only plans the chapter.
+        That needs the preconditions of its chapter, for which the files in `writes` count as correct. Without them the
+        repair is no command either: systemd may start the daemon as soon as it is made.
         """
         start = ""
         if self.process is None:
-            if harm := self._harm_of_start(finding):
-                plan = ROLLOUT.replace("apply", "plan").format(chapter=self.chapter, host=self.host.name)
-                return replace(finding, hint=f"do not start {self.program} yet: {harm}", command=plan, command_host="")
-            start = self.start_command
-        if start and self.start_warning:
-            finding = replace(finding, hint=f"{finding.hint}. {self.start_warning}")
+            if refusal := self._refusal(writes):
+                return self._withheld(finding, refusal, repair)
+            if repair or not self.prefers_chapter:
+                start = self.manual_start
         if command := " && ".join(filter(None, [repair, start])):
             return replace(finding, command=command, command_host=self.host.name)
         return replace(finding, command=ROLLOUT.format(chapter=self.chapter, host=self.host.name), command_host="")
 
-    def _harm_of_start(self, finding: Finding) -> str:
+    def _refusal(self, writes: tuple[str, ...]) -> str:
+        """Return why no start is printed; empty if one is."""
+        if self.container and self.container.rivals:
+            return f"several containers match: {', '.join([self.container.name, *self.container.rivals])}"
+        if self.container and self.guard_needs_files:
+            return "the runbook cannot check its settings and data in a container"
         try:
-            return self.why_not_to_start(finding)
+            self.require_former_state()
+            outcome = refused_start(self.cluster, type(self), self.host.name, writes)
         except RunbookError as error:
-            return f"it is unknown whether that is safe ({error.message}). Chapter {self.chapter} checks it first"
+            return f"its start is not known to be safe: {error.message}"
+        if outcome is None:
+            return ""
+        return "; ".join(filter(None, [outcome.text, outcome.hint])) or "its chapter refuses the start"
+
+    def _withheld(self, finding: Finding, refusal: str, repair: str) -> Finding:
+        """Return a finding whose command changes nothing: the plan of the chapter, if that can start the daemon."""
+        warning = f"do not start {self.program} yet: {mask(' '.join(refusal.split()))}"
+        later = f"Only then: {finding.hint}"
+        if repair:
+            later += f" (`{repair}`)"
+        parameters = self.site.host(self.host.name)
+        is_supported = daemon_support(self.site, parameters, self.host).level >= SupportLevel.CHANGE
+        if is_supported and not self.container and not parameters.read_only:
+            plan = f"runbook plan SITE --chapters {self.chapter} --hosts {self.host.name}"
+            return replace(finding, hint=f"{warning}. {later}", command=plan, command_host="")
+        hint = ". ".join(filter(None, [warning, self.start_by_hand, later]))
+        if self.container:
+            return replace(finding, hint=hint, command="docker ps -a --no-trunc", command_host=self.host.name)
+        return replace(finding, hint=hint, command="", command_host="")
 
 
 class DockerDaemon(HostDaemon):

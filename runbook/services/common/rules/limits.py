@@ -31,7 +31,7 @@ OUT_OF_MEMORY = KnownCause(
     "daemon.out-of-memory",
     "the daemon was killed for lack of memory",
     hint="{how}, then start {program}",
-    on_host="systemctl start {unit}",
+    on_host="systemctl cat {unit}",
     source="systemd.resource-control(5), MemoryLimit=; the kernel's mm/oom_kill.c",
 )
 THROTTLED = KnownCause(
@@ -127,9 +127,8 @@ def memory(daemon: HostDaemon) -> Iterator[Finding]:
         how = "raise its limit of memory if it has one, or else free memory on the host"
         yield daemon.then_start(daemon.finding(OUT_OF_MEMORY, evidence, how=how))
         return
-    how = f"raise the limit in {', '.join(limiting)}, or remove it as the command does"
-    remove = shlex.join(["sed", "-r", "-i.bak", f"/^{_MEMORY_SETTING}/d", *limiting])
-    yield daemon.then_start(daemon.finding(OUT_OF_MEMORY, evidence, how=how), f"{remove} && systemctl daemon-reload")
+    how = f"raise the limit in {', '.join(limiting)}, run `systemctl daemon-reload`"
+    yield daemon.finding(OUT_OF_MEMORY, evidence, how=how)
 
 
 @daemon_rule("limits", TOO_FEW_FILES, TOO_FEW_THREADS, THROTTLED)

@@ -20,7 +20,7 @@ from runbook.facts.logs import SYSTEM_LOGS, JournalLines, LogEnd
 from runbook.facts.system import Platform
 from runbook.findings import Finding, Severity
 from runbook.services.common.logs import DELIVERY_CHECK, RAISE_LIMIT, drops_of, journal_drops, output_of
-from runbook.services.common.rules.daemon import D, HostDaemon
+from runbook.services.common.rules.daemon import ROLLOUT, D, HostDaemon
 from runbook.services.common.rules.log_causes import LOGGED_BY_ANY
 
 LINES = 1000
@@ -37,7 +37,7 @@ FAILED = KnownCause(
     "daemon.failed",
     "the daemon has exited, and nothing restarts it",
     hint="correct what the evidence shows, then start {program}; if it exits again, read `{log}`",
-    on_host="systemctl reset-failed {unit} && systemctl start {unit}",
+    command=ROLLOUT,
     source="systemd.service(5), Restart=; systemd.unit(5), StartLimitBurst=",
     kind=Kind.EFFECT,
 )

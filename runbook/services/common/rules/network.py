@@ -23,9 +23,9 @@ from runbook.wording import first
 BLOCKED = KnownCause(
     "daemon.blocked",
     "a firewall rule blocks connections to a daemon",
-    hint="let the cluster's hosts through, also in the saved rules; where the command deletes a rule, it admits all "
-    "whom that kept out. Do not reload the firewall: that removes Docker's chains",
-    on_host="iptables -D {rule}",
+    hint="unless the rule separates them on purpose, admit each host that needs the port, also in the saved rules. "
+    "Deleting the rule admits all whom it keeps out. Do not reload the firewall: that removes Docker's chains",
+    on_host="iptables -S",
     source="iptables(8); sekka1/mesosphere-docker#9",
 )
 UNREACHABLE = KnownCause(
@@ -60,8 +60,8 @@ class _Link:
         answer = self.caller[self.attempt]
         return answer.value if isinstance(answer, Found) else ""
 
-    def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule]]:
-        """Yield the rules that discard its first packet or the reply, each with its host."""
+    def blocking_rules(self) -> Iterator[tuple[HostFacts, FilterRule, str]]:
+        """Yield the rules that discard its first packet or the reply, each with its host and its `_exception`."""
         reply = self.packet.reply
         for host, chain, packet in (
             (self.called, "INPUT", self.packet),
@@ -70,7 +70,7 @@ class _Link:
             (self.caller, "INPUT", reply),
         ):
             if isinstance(table := host[FilterRules()], Found):
-                yield from ((host, rule) for rule in table.value.blocking(chain, packet))
+                yield from ((host, rule, _exception(chain, packet)) for rule in table.value.blocking(chain, packet))
 
 
 @daemon_rule("firewall", *CAUSES)
@@ -94,12 +94,12 @@ def obstacles(
     for caller in dict.fromkeys(connection.caller for connection in connections):
         caller.load(connection.attempt for connection in connections if connection.caller is caller)
     failing = [connection for connection in connections if connection.error]
-    blocked: dict[HostFacts, dict[FilterRule, list[_Link]]] = {}
+    blocked: dict[HostFacts, dict[FilterRule, list[str]]] = {}
     unexplained = []
     for connection in failing:
         rules = list(connection.blocking_rules())
-        for host, rule in rules:
-            blocked.setdefault(host, {}).setdefault(rule, []).append(connection)
+        for host, rule, command in rules:
+            blocked.setdefault(host, {}).setdefault(rule, []).append(command)
         if not rules:
             unexplained.append(connection)
     for host, rules_of_host in blocked.items():
@@ -117,12 +117,12 @@ def _connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Rol
     others.pop(own, None)
     for other in list(others)[:CALLERS] if ports else ():
         caller = daemon.cluster.host(other.name)
-        source, destination = _address(daemon.host, other), _address(caller, own)
+        source, destination = address_of(daemon.host, other), address_of(caller, own)
         if source and destination:
             yield from (_Link(caller, daemon.host, Packet(source, destination, port)) for port in ports)
 
 
-def _address(asking: HostFacts, host: HostParameters) -> str:
+def address_of(asking: HostFacts, host: HostParameters) -> str:
     """Return the IPv4 address that a host has for another one; empty if it has none."""
     if host.address.replace(".", "").isdigit():
         return host.address
@@ -130,29 +130,18 @@ def _address(asking: HostFacts, host: HostParameters) -> str:
     return answer.value.addresses[0] if isinstance(answer, Found) else ""
 
 
-def _blocked(daemon: HostDaemon, host: HostFacts, rules: dict[FilterRule, list[_Link]]) -> Finding:
-    """Return one finding for the rules of a host. It is the same for all daemons if the rules cut off whole hosts."""
-    if all(rule.is_about_hosts for rule in rules):
-        addresses = [address for other in daemon.site.hosts[:CALLERS] if (address := _address(host, other))]
-        cutting = [rule for rule in host.need(FilterRules()).rules if rule in rules or rule.cuts_off(addresses)]
-        commands, victim, named = [rule.deletion for rule in cutting], "all ports", cutting
+def _blocked(daemon: HostDaemon, host: HostFacts, rules: dict[FilterRule, list[str]]) -> Finding:
+    """Return one finding for the rules of a host. They stay, because one may end a list of allowed hosts."""
+    evidence = f"iptables blocks {daemon.program}: {first([f'`{rule}`' for rule in rules], 2)}"
+    commands = dict.fromkeys(command for exceptions in rules.values() for command in exceptions)
+    return replace(BLOCKED.finding(host.name, evidence), command=" && ".join(commands))
+
+
+def _exception(chain: str, packet: Packet) -> str:
+    """Return the command that admits one host to one port of another, or the replies to that."""
+    match = ["-s", packet.source, "-d", packet.destination, "-p", "tcp"]
+    if packet.state == "NEW":
+        match += ["--dport", str(packet.destination_port)]
     else:
-        commands = [command for rule, connections in rules.items() for command in _lifting(rule, connections)]
-        ports = sorted(
-            {connection.packet.destination_port for connections in rules.values() for connection in connections}
-        )
-        victim, named = f"{daemon.program} at port {', '.join(map(str, ports))}", list(rules)
-        if all(rule.is_selective for rule in rules):  # they name their ports, and each caller gives the same finding
-            victim = daemon.program
-    evidence = f"iptables blocks {victim}: {first([f'`{rule}`' for rule in named], 2)}"
-    return replace(BLOCKED.finding(host.name, evidence, rule=""), command=" && ".join(dict.fromkeys(commands)))
-
-
-def _lifting(rule: FilterRule, connections: Iterable[_Link]) -> Iterator[str]:
-    """Yield the commands that let connections pass. A rule against everything stays, and gets exceptions."""
-    if rule.is_selective:
-        yield rule.deletion
-        return
-    for packet in (connection.packet for connection in connections):
-        match = ["-s", packet.source, "-d", packet.destination, "-p", "tcp", "--dport", str(packet.destination_port)]
-        yield shlex.join(["iptables", "-I", rule.chain, *match, "-j", "ACCEPT"])
+        match += ["--sport", str(packet.source_port), "!", "--syn"]
+    return shlex.join(["iptables", "-I", chain, *match, "-j", "ACCEPT"])

@@ -16,8 +16,8 @@ from runbook.services.common.rules.daemon import ROLLOUT, HostDaemon, daemon_rul
 PORT_TAKEN = KnownCause(
     "daemon.port-taken",
     "another process uses the port of the daemon",
-    hint="move that process to another port, or end it if nothing needs it, as the command does; then start {program}",
-    on_host="kill {pid}",
+    hint="move that process to another port, or end it if nothing needs it; then start {program}",
+    on_host="ps -ww -fp {pid}; cat /proc/{pid}/cgroup",
     source="d2iq-archive/marathon#6974; bind(2), EADDRINUSE",
 )
 ONLY_LOOPBACK = KnownCause(
@@ -85,7 +85,7 @@ def _taken(daemon: HostDaemon, port: int) -> Iterator[Finding]:
         if _is_relative(daemon, listener, listener.pid):
             yield _held_by_relative(daemon, finding, listener)
         else:
-            yield daemon.then_start(finding, finding.command)
+            yield finding
 
 
 def _is_relative(daemon: HostDaemon, listener: Listener, pid: int) -> bool:
@@ -105,7 +105,7 @@ def _held_by_relative(daemon: HostDaemon, finding: Finding, listener: Listener) 
     last = mask(listener.command.rpartition(" ")[2])
     if last.endswith((".cfg", ".properties")):  # it tells one ZooKeeper from another
         finding = replace(finding, evidence=f"{finding.evidence}, with {last}")
-    return replace(finding, hint=hint, command=f"ps -ww -fp {listener.pid}; cat /proc/{listener.pid}/cgroup")
+    return replace(finding, hint=hint)
 
 
 def _flagged_ports(daemon: HostDaemon) -> set[int]:

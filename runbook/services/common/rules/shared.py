@@ -15,4 +15,4 @@ def rules_of(kind: type[HostDaemon]) -> tuple[Rule, ...]:
 
 
 RULES = rules_of(DockerDaemon)
-"""Those of the other daemons are in their own packages, which know when a start could do harm."""
+"""Those of the other daemons are in their own packages, with the guards of their starts."""

@@ -21,21 +21,21 @@ STOPPED = KnownCause(
     "daemon.stopped",
     "the daemon is stopped",
     hint="start {program}, unless it was stopped on purpose",
-    on_host="systemctl start {unit}",
+    command=ROLLOUT,
     source="d2iq-archive/marathon-pkg#24",
 )
 KILLED = KnownCause(
     "daemon.killed",
     "the daemon was killed",
     hint="start {program}. Unless an operator killed it, look for the kernel's OOM killer in dmesg",
-    on_host="systemctl start {unit}",
+    command=ROLLOUT,
     source="signal(7), SIGKILL",
 )
 MASKED = KnownCause(
     "daemon.masked",
     "the unit of the daemon is masked",
     hint="unmask and start {program}, unless it was masked on purpose",
-    on_host="systemctl unmask {unit} && systemctl start {unit}",
+    on_host="systemctl unmask {unit}",
     source="systemctl(1), mask; kubernetes/minikube#4425",
 )
 NOT_INSTALLED = KnownCause(
@@ -71,7 +71,7 @@ NOT_EXECUTABLE = KnownCause(
     "daemon.not-executable",
     "the program of the daemon is not executable",
     hint="make {path} executable, and start {program}",
-    on_host="chmod +x {path} && systemctl start {unit}",
+    on_host="chmod +x {path}",
     source="systemd.exec(5), EXIT_EXEC",
 )
 NOT_AT_BOOT = KnownCause(
@@ -185,6 +185,10 @@ def at_boot(daemon: HostDaemon) -> Iterator[Finding]:
         finding = daemon.finding(NOT_AT_BOOT, evidence, how=how, restarted="nothing")
         update = f"docker update --restart always {shlex.quote(daemon.container.name)}"
         yield replace(finding, command=f"{update} && systemctl enable docker")
+    elif job := daemon.manual_job:
+        how = f"remove the line `manual` from {job}, unless another program starts {daemon.program}"
+        finding = daemon.finding(NOT_AT_BOOT, evidence, how=how, restarted="nothing")
+        yield replace(finding, command=f"grep -n manual {shlex.quote(job)}")
     elif daemon.unit is None:
         how = f"set {daemon.role}.start_at_boot: true in the parameters, and run chapter {daemon.chapter}"
         yield daemon.then_start(daemon.finding(NOT_AT_BOOT, evidence, how=how, restarted="one member at a time"))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -25,8 +24,6 @@ SOCKET = "/var/run/docker.sock"
 DEFAULT_ROOT = "/var/lib/docker"
 _HELPERS = "containerd|docker-containe"
 """The name of containerd, as /proc shortens it."""
-_VITAL = re.compile(r"graph|root|storage|userns")
-"""Parts of the settings without which Docker would not find its images and volumes."""
 _READS_EMPTY = (23, 0)
 """The first version that starts with an empty daemon.json."""
 
@@ -34,7 +31,7 @@ HUNG = KnownCause(
     "docker.hung",
     "Docker hangs",
     hint=f"the host answers, so look for blocked storage in dmesg; otherwise restart Docker. {RESTART_HARM}",
-    on_host="systemctl restart docker",
+    on_host="dmesg | tail -n 50",
     source="mantl/mantl#1490; moby/moby#33012",
     kind=Kind.EFFECT,
 )
@@ -42,7 +39,7 @@ NO_SOCKET = KnownCause(
     "docker.socket-gone",
     "Docker runs, but its socket is gone",
     hint=f"only a restart creates it again, first of docker.socket if that exists. {RESTART_HARM}",
-    on_host="systemctl try-restart docker.socket; systemctl restart docker",
+    on_host="pgrep -af containerd-shim",
     source="unix(7): a server keeps listening at a socket whose file was removed",
 )
 SILENT = KnownCause(
@@ -111,7 +108,7 @@ def syntax_error(host: HostFacts) -> str:
 
 @host_rule(Area.DOCKER, "daemon.json", SETTINGS_INVALID, WILL_NOT_START)
 def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find a daemon.json that is not JSON. It is moved aside only if nothing suggests that it locates Docker's data."""
+    """Find a daemon.json that is not JSON. It is moved aside only if it is empty, and Docker's data is in place."""
     error = syntax_error(host)
     if not error:
         return
@@ -121,15 +118,11 @@ def settings(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
             yield WILL_NOT_START.finding(host.name, error)
         return
     finding = SETTINGS_INVALID.finding(host.name, f"{error}; {daemon.state}")
-    if _VITAL.search(text) or host.value(PathStatus(f"{DEFAULT_ROOT}/containers")) is None:
+    if text.strip() or host.value(PathStatus(f"{DEFAULT_ROOT}/containers")) is None:
         yield finding
         return
-    hint = (
-        "correct the file, and start Docker. The command moves it aside instead: Docker then runs without all its "
-        "settings, such as the insecure registries, until chapters 5 and 7 write those of the parameters again"
-    )
-    move = f"mv {SETTINGS} {SETTINGS}.invalid && {daemon.start_command}"
-    yield replace(finding, hint=hint, command=move) if daemon.start_command else finding
+    hint = "restore the file if it had settings; otherwise move it aside, and start Docker"
+    yield daemon.then_start(replace(finding, hint=hint), f"mv --backup=numbered {SETTINGS} {SETTINGS}.invalid")
 
 
 def _works(daemon: DockerDaemon) -> bool:

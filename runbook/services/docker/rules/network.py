@@ -23,7 +23,7 @@ CHAINS_GONE = KnownCause(
     "docker.chains-gone",
     "firewalld or another program removed the iptables rules of Docker",
     hint=f"a restart of Docker writes them again. {RESTART_HARM}",
-    on_host="systemctl restart docker",
+    on_host="docker ps",
     source="moby/moby#16816",
     pattern=re.compile(r"No chain/target/match by that name"),
 )
@@ -38,7 +38,7 @@ BRIDGE_GONE = KnownCause(
     "docker.bridge-gone",
     "Docker's bridge, or its address, is gone",
     hint=f"a restart of Docker creates it again. {RESTART_HARM}",
-    on_host="systemctl restart docker",
+    on_host="docker ps",
     source="Docker, 'Bridge network driver'",
 )
 

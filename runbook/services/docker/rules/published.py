@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 from itertools import pairwise
 
 from runbook.facts import HostFacts
 from runbook.facts.containers import ContainerDetails
-from runbook.facts.firewall import FilterRules
+from runbook.facts.firewall import FilterRules, Packet
 from runbook.facts.processes import Processes
 from runbook.findings import Finding
 from runbook.services.common.rules.network import BLOCKED
 from runbook.wording import first
 
 
-def blocked(host: HostFacts, port: int, container_port: int) -> Finding | None:
+def blocked(host: HostFacts, port: int, container_port: int, packet: Packet | None = None) -> Finding | None:
     """Return the rules of iptables that discard packets by this port, for a connection that has failed.
 
-    A forwarded packet has the port in the container.
+    A forwarded packet has the port in the container. Only if the first `packet` of the connection is known does the
+    command admit anything.
     """
     table = host.value(FilterRules())
     rules = []
@@ -29,7 +31,13 @@ def blocked(host: HostFacts, port: int, container_port: int) -> Finding | None:
     if not rules:
         return None
     evidence = f"iptables blocks port {port}: {first([f'`{rule}`' for rule in rules], 2)}"
-    return replace(BLOCKED.finding(host.name, evidence, rule=""), command=" && ".join(rule.deletion for rule in rules))
+    finding = BLOCKED.finding(host.name, evidence)
+    if packet is None or not (packet.source and packet.destination):
+        return finding
+    match = ["-s", packet.source, "-p", "tcp", "-m", "conntrack", "--ctorigdst", packet.destination]
+    match += ["--ctorigdstport", str(port)]
+    commands = (shlex.join(["iptables", "-I", rule.chain, *match, "-j", "ACCEPT"]) for rule in rules)
+    return replace(finding, command=" && ".join(dict.fromkeys(commands)))
 
 
 def suspended(host: HostFacts, container: ContainerDetails) -> list[int]:

@@ -16,6 +16,7 @@ from runbook.facts.listeners import listeners
 from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Severity
 from runbook.services.common.deployments import instance_url
+from runbook.services.docker.rules.restarts import with_restart
 from runbook.services.marathon import diagnose, task_failures, waiting
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.completeness import app_state, is_rolled_out, task_counts
@@ -172,6 +173,8 @@ def last_failure(cluster: ClusterReading, app: MarathonApp, delay: float, *, rea
     finding = diagnose.explain_last_failure(app, delay, stderr, logs, name)
     if finding.id == task_failures.PORT_TAKEN.id and host is not None:
         return _with_holder(host, finding)
+    if finding.id == task_failures.KILLED.id and host is not None and app.image:
+        return with_restart(cluster, host, finding, failure.get("timestamp", ""))
     return finding
 
 

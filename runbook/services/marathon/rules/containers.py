@@ -15,6 +15,7 @@ from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.questions import leader_state, slave_hosts
+from runbook.services.mesos.slave_tasks import latest_runs
 from runbook.steps.containers import TASK_PREFIX
 
 SETTLED = 60.0
@@ -23,9 +24,9 @@ SETTLED = 60.0
 ORPHAN = KnownCause(
     "app.orphan-container",
     "an orphaned container runs without a task",
-    hint="it keeps its ports and volumes, and may run old code: stop it unless it is still in use. Its data "
-    "stays, but it is killed after 10 s: give a database more with -t 300",
-    on_host="docker stop {container}",
+    hint="it keeps its ports and volumes, and may run old code: once you know that nothing uses it, run "
+    "`docker stop -t 300 {container}`. Its data stays",
+    on_host="docker logs --tail 50 {container}",
     source="d2iq-archive/marathon#3418",
     kind=Kind.RISK,
     severity=Severity.WARNING,
@@ -64,7 +65,7 @@ def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     slaves = [slave.id for slave in state.slaves if slave.is_connected and names.get(slave.hostname) == host.name]
     if not slaves:  # the leader learns of a slave's tasks when that registers
         return
-    known = {task.id: task for task in state.all_tasks}
+    known = latest_runs(state.all_tasks)
     for task_id, container in containers:
         task = known.get(task_id)
         if task and (task.is_live or cluster.time - (task.ended or 0.0) < SETTLED):

@@ -7,7 +7,8 @@ from typing import ClassVar
 from runbook.causes import Area, KnownCause
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import rules_of
-from runbook.services.marathon import restore_guard
+from runbook.services.marathon import restore_guard, steps
+from runbook.steps.services import Guard
 
 RESTORING = KnownCause(
     "daemon.restore-unfinished",
@@ -25,11 +26,16 @@ class MarathonDaemon(HostDaemon):
     role, area, name, chapter = "marathon", Area.MARATHON, "marathon", "4"
     callers = ("marathon",)
     port_flag = "https?_port"
+    start_by_hand = "Check that no restore of its znodes is unfinished: on half of its state, Marathon kills tasks"
+    guard_needs_files = False
     blocks: ClassVar = {restore_guard.DROP_IN: RESTORING}
 
     @property
     def ports(self) -> tuple[int, ...]:
         return tuple(filter(None, [self.site.marathon.api_port, self.site.marathon.libprocess_port]))
+
+    def guard(self) -> Guard | None:
+        return steps.service(self.site, self.site.host(self.host.name), self.cluster.hosts).guard
 
 
 RULES = rules_of(MarathonDaemon)

@@ -9,6 +9,7 @@ from dataclasses import replace
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
 from runbook.causes.thresholds import Thresholds, share_of
 from runbook.findings import Finding, Severity
+from runbook.services.marathon.apps import app_of_task
 from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import instance_views, listed_apps
@@ -121,10 +122,10 @@ def repeated_failures(cluster: ClusterReading) -> Iterator[Finding]:
                 last[task.name] = task
                 owners[task.name] = framework.id
     repeated = [(name, count) for name, count in counts.most_common() if count >= limits.task_failures]
-    apps = {app.id.strip("/").replace("/", "_"): app for app in _apps(cluster)} if repeated else {}
+    apps = {app.id: app for app in _apps(cluster)} if repeated else {}
     for position, (name, count) in enumerate(repeated):
         evidence = f"{plural(count, 'failed task')} within {limits.task_hours:g} h, most recently"
-        app = apps.get(last[name].id.rpartition(".")[0].partition(".instance-")[0])  # as Marathon forms task ids
+        app = apps.get(app_of_task(last[name].id) or "")
         if app is None and _is_marathon(cluster, owners[name]):  # the app was removed, and fails no more
             continue
         if app is None or not app.raw.get("lastTaskFailure"):

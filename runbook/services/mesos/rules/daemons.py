@@ -1,16 +1,16 @@
-"""A master and a slave as daemons, and when a start by hand could do harm."""
+"""A master and a slave as daemons, with the guards of their starts."""
 
 from __future__ import annotations
 
 from runbook.causes import Area
-from runbook.errors import ServiceError
-from runbook.findings import Finding
-from runbook.services.common.daemon.flags import Flags
+from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import rules_of
 from runbook.services.mesos.checks import has_replica
 from runbook.services.mesos.flags import MASTER, directories
 from runbook.services.mesos.questions import is_down
+from runbook.services.mesos.steps import master_service, slave_service
+from runbook.steps.services import Guard
 
 
 class MasterDaemon(HostDaemon):
@@ -19,27 +19,22 @@ class MasterDaemon(HostDaemon):
     role, area, name, chapter = "mesos_master", Area.MASTERS, "mesos-master", "2"
     callers = ("mesos_master", "marathon", "mesos_slave")
     port_flag = "port"
+    start_by_hand = "Check that it has its replicated_log, and the same quorum as the other masters"
 
     @property
     def ports(self) -> tuple[int, ...]:
         return (self.site.mesos.master.port,)
 
-    def why_not_to_start(self, finding: Finding) -> str:
-        if self.container:  # the paths and flags of the host say nothing about it
-            return ""
-        directory = directories(self.site, MASTER, "work_dir")
-        flags = Flags.read(directory.source, self.host)
-        flags.launch.require_known()
-        quorum = flags.upcoming.get("quorum")
-        if quorum and quorum.is_known and quorum.value != str(self.site.quorum):
-            return f"it has {quorum}, expected {self.site.quorum}, which can split the log. Chapter 2 corrects that"
-        (work_dir,) = directory.of(flags)
+    def guard(self) -> Guard | None:
+        return master_service(self.cluster.site, hosts=self.cluster.hosts, host=self.site.host(self.host.name)).guard
+
+    def require_former_state(self) -> None:
+        (work_dir,) = directories(self.site, MASTER, "work_dir").on(self.host)
         if not has_replica(self.host, work_dir):
-            return (
+            raise StepFailed(
                 f"{work_dir} has no replica of the registry's log. Mount its disk, or apply chapter 2 while a quorum "
                 "of the others runs: masters that are all empty begin a new registry"
             )
-        return ""
 
 
 class SlaveDaemon(HostDaemon):
@@ -48,7 +43,7 @@ class SlaveDaemon(HostDaemon):
     role, area, name, chapter = "mesos_slave", Area.SLAVES, "mesos-slave", "3"
     callers = ("mesos_master",)
     port_flag = "port"
-    start_warning = "Its start can end tasks that have outlived it; chapter 3 checks that, and asks first"
+    start_by_hand = "Check that it was not drained, and that tasks which have outlived it may end"
 
     @property
     def program(self) -> str:
@@ -65,10 +60,12 @@ class SlaveDaemon(HostDaemon):
         except ServiceError:
             return False
 
-    def why_not_to_start(self, finding: Finding) -> str:
+    def guard(self) -> Guard | None:
+        return slave_service(self.site, self.site.host(self.host.name), hosts=self.cluster.hosts).guard
+
+    def require_former_state(self) -> None:
         if is_down(self.cluster, self.host.name):
-            return "it was drained, and the operation return_slaves starts it"
-        return ""
+            raise StepFailed("it was drained, and the operation return_slaves starts it")
 
 
 RULES = (*rules_of(MasterDaemon), *rules_of(SlaveDaemon))

@@ -52,7 +52,9 @@ def _with_file(daemon: HostDaemon, flags: Flags, finding: Finding, name: str) ->
         return replace(finding, hint=hint, command=command, command_host="")
     if flag.variable or not flag.path.startswith(f"{flags.source.directory}/"):
         return replace(finding, hint=f"correct or remove {flag.origin}, then start {daemon.program}")
-    hint = f"correct {flag.path}, or move it away as the command does: {daemon.program} then starts without that flag"
+    if not finding.id.endswith(".unknown-flag"):  # without a flag such as `acls`, it would run unprotected
+        return replace(finding, hint=f"correct the value in {flag.path}, then start {daemon.program}")
+    hint = f"correct the name of {flag.path}, or move it away: {daemon.program} then starts without that flag"
     return daemon.then_start(replace(finding, hint=hint), f"mv --backup=numbered {shlex.quote(flag.path)} /root/")
 
 

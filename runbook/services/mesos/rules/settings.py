@@ -2,24 +2,20 @@
 
 from __future__ import annotations
 
-import re
-import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook.causes import Area, ClusterReading, KnownCause, host_rule
-from runbook.errors import RunbookError
 from runbook.facts import HostFacts
-from runbook.facts.files import PathStatus, text_of
+from runbook.facts.files import PathStatus
 from runbook.facts.names import Interfaces, resolved_names
 from runbook.findings import Finding
-from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag
+from runbook.services.common.daemon.flag_source import ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.zk_url import DIGEST, ZkUrl
 from runbook.services.common.machines import is_bridge
 from runbook.services.mesos.flags import MASTER, SLAVE, containerizers_of, flag_source, runs_docker
 from runbook.services.mesos.log_causes import apply
-from runbook.services.mesos.questions import election
 from runbook.site import Site
 from runbook.site.as_found import flag_entry, found_flags
 
@@ -28,7 +24,8 @@ _APPLY = apply("{chapter}")
 OTHER_ZNODE = KnownCause(
     "mesos.zk-url-wrong",
     "the daemon looks for its cluster at another place in ZooKeeper",
-    hint="if the parameters are right, stop the daemon, which chapter {chapter} requires before it restores the value",
+    hint="if the parameters are right, first stop the daemon: only then does chapter {chapter} restore the value. "
+    "Tasks that it has at the other place are lost, and a master there may be part of another quorum",
     command=_APPLY,
     source="d2iq-archive/marathon#2514; mantl/mantl#533",
 )
@@ -113,39 +110,7 @@ def other_znode(
     if url.path == desired.path and _shares_a_member(host, url, desired):
         return
     finding = OTHER_ZNODE.finding(host.name, f"{flags.source.unit}: {flag}, expected {expected}", chapter=chapter)
-    command = _correction(host, flags, name, expected)
-    # A master there may carry the quorum and the log of another cluster.
-    if command and flags.source.unit != MASTER and expected == cluster.site.mesos_zk and _is_in_use(cluster):
-        hint = (
-            f"the masters are at the expected place: the command corrects the URL, and restarts {flags.source.unit}. "
-            "Tasks that it has under the masters at the other place are lost"
-        )
-        finding = replace(finding, hint=hint, command=command, command_host=host.name)
     yield unless_kept(cluster.site, flags, name, finding)
-
-
-def _is_in_use(cluster: ClusterReading) -> bool:
-    """Return whether a quorum of masters is at the znode of the parameters. Otherwise those may be what is wrong."""
-    try:
-        return len(election(cluster).masters) >= cluster.site.quorum
-    except RunbookError:
-        return False
-
-
-def _correction(host: HostFacts, flags: Flags, name: str, expected: str) -> str:
-    """Return the command that brings a running unit to the expected URL and keeps its credentials; empty if unknown."""
-    process, upcoming = flags.launch.process, flags.upcoming.get(name)
-    if process is None or not process.unit or upcoming is None:
-        return ""
-    restart = shlex.join(["systemctl", "restart", process.unit])
-    old, new = (DIGEST.sub("", url).removeprefix("zk://") for url in (upcoming.value, expected))
-    if old == new:
-        return restart
-    paths = (path for path in (upcoming.path, ZK_FILE) if path.startswith("/"))
-    path = next((path for path in paths if old in (text_of(host, path) or "")), None)
-    if path is None or not re.fullmatch(r"[\w.,:/-]+", old + new):
-        return ""
-    return f"{shlex.join(['sed', '-i', '--follow-symlinks', f's|{old}|{new}|', path])} && {restart}"
 
 
 def _shares_a_member(host: HostFacts, url: ZkUrl, desired: ZkUrl) -> bool:

@@ -23,7 +23,7 @@ IN_MAINTENANCE = KnownCause(
     "slave.in-maintenance",
     "the slave was drained, and has not been returned",
     hint="return it once the work on {host} is done",
-    command="runbook operate return_slaves SITE --mode apply -p hosts={host}",
+    command="runbook operate return_slaves SITE -p hosts={host}",
     source="'Maintenance Primitives' of Mesos' documentation",
     severity=Severity.WARNING,
     is_planned=True,

@@ -17,6 +17,7 @@ from runbook.facts.processes import Process, Processes
 from runbook.findings import Finding
 from runbook.secrets import mask
 from runbook.services.docker.rules.messages import OF_IMAGES
+from runbook.services.docker.rules.restarts import with_restart
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import listed_apps
@@ -37,7 +38,8 @@ _ENDED_READ = 30
 KILLED = KnownCause(
     "mysql.killed",
     "the server was killed",
-    hint="docker kill and the end of a task also cause this; else look for oom-killer in dmesg, and raise mysql.mem",
+    hint="a restart of Docker, docker kill and the end of a task also cause this. Only if dmesg shows oom-killer, "
+    "raise mysql.mem",
     on_host="dmesg | tail -n 50",
     source="signal(7): 137 is 128 + KILL",
     kind=Kind.EFFECT,
@@ -108,9 +110,14 @@ def ended(cluster: ClusterReading) -> Iterator[Finding]:
     last = next((container for container in own if not container.running), None)
     if last is None:
         return
-    log = cluster.host(data_host(cluster.site).name).value(ContainerLog(last.id, LINES))
+    host = cluster.host(data_host(cluster.site).name)
+    log = host.value(ContainerLog(last.id, LINES))
     for cause in of_log(cluster.site, last, [mask(line)[:400] for line in log.lines] if log else []):
-        if cause.id not in (KILLED.id, ENDED.id) or last is own[0]:  # a mere restart has a successor that runs
+        if cause.id in (KILLED.id, ENDED.id) and last is not own[0]:  # a mere restart has a successor that runs
+            continue
+        if cause.id == KILLED.id:
+            yield with_restart(cluster, host, cause, last.finished)
+        else:
             yield cause
 
 

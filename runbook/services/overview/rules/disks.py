@@ -22,12 +22,13 @@ from runbook.services.overview.rules.directories import (
     Content,
     written_directories,
 )
+from runbook.services.overview.rules.large_files import with_large_files
 from runbook.site import Site
 from runbook.views.headroom import Gauge
 from runbook.wording import first, size
 
 _LARGEST = "du -axk {mount} | sort -n | tail -n 20"
-_FULLEST = "du -x --inodes {mount} | sort -n | tail -n 20"
+_FULLEST = r"find {mount} -xdev -printf '%h\n' | awk '{{n[$0]++}} END {{for (d in n) print n[d], d}}' | sort -n | tail"
 _DF = "df(1)"
 
 DISK_FULL = KnownCause(
@@ -63,8 +64,9 @@ INODES_FILLING = KnownCause(
 READ_ONLY = KnownCause(
     "host.read-only",
     "a filesystem is mounted read-only",
-    hint="read dmesg first: if the kernel did this after errors, check the disk, because writing can damage it further",
-    on_host="mount -o remount,rw {mount}",
+    hint="read dmesg first: if the kernel did this after errors, check the disk, because writing can damage it "
+    "further. Only then run `mount -o remount,rw {mount}`",
+    on_host="dmesg | tail -n 50",
     source="mount(8), errors=remount-ro; docker-library/mysql#897",
 )
 NOT_MOUNTED = KnownCause(
@@ -116,6 +118,7 @@ class UsedDisk:
 
     space: DiskSpace
     contents: list[Content] = field(default_factory=list)
+    directories: dict[str, Content] = field(default_factory=dict)
 
     def usage(self, resource: Resource) -> tuple[int, int]:
         """Return how much is used, and how much is free."""
@@ -131,9 +134,10 @@ def used_disks(site: Site, host: HostFacts) -> list[UsedDisk]:
     disks: dict[str, UsedDisk] = {}
     for path, content in directories.items():
         if isinstance(answer := host[Disk(path)], Found):
-            contents = disks.setdefault(answer.value.mount, UsedDisk(answer.value)).contents
-            if content not in contents:
-                contents.insert(0, content)  # the daemons' own directories are the last
+            disk = disks.setdefault(answer.value.mount, UsedDisk(answer.value))
+            disk.directories[path] = content
+            if content not in disk.contents:
+                disk.contents.insert(0, content)  # the daemons' own directories are the last
     return list(disks.values())
 
 
@@ -173,7 +177,10 @@ def _room(cluster: ClusterReading, host: str, disk: UsedDisk, resource: Resource
         contents = [content for content in disk.contents if content is not SYSTEM] or [SYSTEM]
         evidence = f"{mount}: {state}; it holds {first([content.name for content in contents], 3)}"
         way_out = "; ".join(content.way_out for content in contents)
-        yield cause.finding(host, evidence, severity=severity, mount=mount, way_out=way_out)
+        finding = cause.finding(host, evidence, severity=severity, mount=mount, way_out=way_out)
+        if cause is DISK_FULL:
+            finding = with_large_files(finding, cluster.host(host), disk.space, disk.directories)
+        yield finding
     yield Gauge(host, f"{resource.name} {mount}", state, share_of(percent, limits.disk_percent), severity)
 
 

@@ -50,8 +50,8 @@ RESOLVER_HANGS = KnownCause(
 ROUTE_REJECTS = KnownCause(
     "host.route-rejects",
     "a route discards the packets for another host",
-    hint="delete the route, unless it separates these hosts on purpose",
-    on_host="ip route del {network}",
+    hint="unless the route separates these hosts on purpose, delete it: `ip route del {network}`",
+    on_host="ip route show {network}",
     source="ip-route(8): blackhole, unreachable, prohibit",
 )
 LOOPBACK_DOWN = KnownCause(

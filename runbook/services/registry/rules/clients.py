@@ -12,10 +12,11 @@ from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, qu
 from runbook.facts import HostFacts
 from runbook.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_json, docker_daemon
 from runbook.facts.files import FileDigest, FileText
+from runbook.facts.firewall import Packet
 from runbook.facts.replies import HttpReply
 from runbook.facts.units import Unit
 from runbook.findings import Finding, Severity
-from runbook.services.common.rules.network import BLOCKED
+from runbook.services.common.rules.network import BLOCKED, address_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.docker.rules.daemon import syntax_error
 from runbook.services.docker.rules.published import blocked
@@ -137,7 +138,9 @@ def way(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     if reply.answered:
         return
     ports = site.registry.port, site.registry.container_port
-    if rules := blocked(host, ports[0], ports[0]) or blocked(cluster.host(registry.name), *ports):
+    server = cluster.host(registry.name)
+    packet = Packet(address_of(server, site.host(host.name)), address_of(host, registry), site.registry.port)
+    if rules := blocked(host, ports[0], ports[0], packet) or blocked(server, *ports, packet):
         yield rules
     else:
         evidence = f"{address} answers this machine, but not {host.name}: {reply}"

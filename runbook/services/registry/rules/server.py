@@ -82,9 +82,9 @@ OF_STORAGE = (
     KnownCause(
         "registry.open-files",
         "the registry has too many open files",
-        hint="restart {container}, which interrupts pushes and pulls; if that happens again, raise LimitNOFILE of "
-        "Docker's unit",
-        on_host="docker restart {container}",
+        hint="if that lasts, run `docker restart {container}`, which interrupts pushes and pulls; if it happens again, "
+        "raise LimitNOFILE of Docker's unit",
+        on_host="docker logs --tail 50 {container}",
         source=_SOURCE,
         pattern=re.compile(r"too many open files"),
     ),

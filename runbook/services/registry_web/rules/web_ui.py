@@ -35,8 +35,8 @@ OF_JAVA = (
     KnownCause(
         "web-ui.memory",
         "its Java has too little memory",
-        hint="free memory on {host}, then restart {container}",
-        on_host="docker restart {container}",
+        hint="free memory on {host}, then run `docker restart {container}`",
+        on_host="free -m",
         source=_JAVA,
         pattern=re.compile(
             r"java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime|Could not reserve enough"

@@ -11,7 +11,7 @@ from runbook.errors import RunbookError
 from runbook.facts.system import Platform, loopback_names
 from runbook.findings import Finding
 from runbook.services.common.rules.daemon import ROLLOUT
-from runbook.services.zookeeper.config import BOM, member_differences, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.config import BOM, member_differences, myid_path, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, is_directory
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
 from runbook.services.zookeeper.rules.log_causes import MYID_MISSING, SOURCE
@@ -131,7 +131,7 @@ def myid(member: ZooKeeperDaemon) -> Iterator[Finding]:
     if needs_restart or any(_wrong_members(member)):  # the expected id may be another member's; chapter 1 has guards
         yield finding
     else:
-        yield member.then_start(finding, f"echo {expected} > {shlex.quote(path)}")
+        yield member.then_start(finding, f"echo {expected} > {shlex.quote(path)}", writes=(myid_path(member.site),))
 
 
 @member_rule("own address", LOOPBACK_ADDRESS)

@@ -10,6 +10,7 @@ from functools import cached_property
 
 from runbook.causes import Area, ClusterReading, KnownCause
 from runbook.causes.rule import Rule
+from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
 from runbook.facts.processes import CommandLines, Process, ProcessDetails, Processes
@@ -19,10 +20,12 @@ from runbook.facts.users import reader_name
 from runbook.findings import Finding, Severity
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.log import recent_lines
-from runbook.services.zookeeper.config import member_differences, pid_file, server_lines
+from runbook.services.zookeeper.config import pid_file
+from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.member import HostMember, boot_starters, unit_of
 from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.report import MemberReport, warnings_among
+from runbook.steps.services import Guard
 
 _UNITS = ("zookeeper", "zookeeper-server")
 _UPSTART_JOB = PathStatus("/etc/init/zookeeper.conf")
@@ -36,6 +39,7 @@ class ZooKeeperDaemon(HostDaemon):
 
     role, area, name, chapter = "zookeeper", Area.ZOOKEEPER, "zookeeper", "1"
     callers = ("mesos_master", "marathon", "mesos_slave")
+    start_by_hand = "Check its myid and its server lines, and that it has data unless the others have a quorum"
 
     @cached_property
     def report(self) -> MemberReport:
@@ -129,22 +133,16 @@ class ZooKeeperDaemon(HostDaemon):
             return self.unit.user
         return self.process.user if self.process else self.report.member.user
 
-    def why_not_to_start(self, finding: Finding) -> str:
-        report, config = self.report, self.report.member.config
-        if self.container or not config.servers:
-            return ""
-        key, expected = f"server.{report.host.myid}", str(report.host.myid)
-        if key in member_differences(config.servers, server_lines(self.site), self.ports[0], config.machine):
-            return f"zoo.cfg and the parameters disagree about {key}, and two members with one id break the election"
-        myid = report.myids.get(report.data, expected)
-        if myid != expected and not finding.id.startswith("zookeeper.myid-"):
-            return f"its myid is not {expected}, and two members with one id break the election"
+    def guard(self) -> Guard:
+        return MemberGuard(self.cluster.site, self.cluster.hosts)
+
+    def require_former_state(self) -> None:
+        report = self.report
         if not (report.files or report.txn_files or self.others_have_quorum):
-            return (
+            raise StepFailed(
                 f"{report.stores[0]} is empty, and the others have no quorum. First start the members that have data: "
                 "empty ones can form a quorum that has lost all znodes"
             )
-        return ""
 
     @property
     def others_have_quorum(self) -> bool:
@@ -165,23 +163,30 @@ class ZooKeeperDaemon(HostDaemon):
         if any(boot_starters(self.host)):
             return ""
         if not self.host.need(Platform()).has_systemd and self.host.existing([_UPSTART_JOB]):
-            return ""
+            return super().why_not_at_boot()
         return "no enabled unit or init script, rc.local or crontab starts ZooKeeper"
 
     def finding(self, cause: KnownCause, evidence: str, **values: object) -> Finding:
-        """Its texts may also use `{myid}` and the directories `{data}`, `{txns}`, `{conf}`, `{logs}` and `{home}`."""
+        """Its texts may also use `{myid}`, and its directories by the names below."""
         zookeeper, report = self.site.zookeeper, self.report
         paths = {"data": report.data, "txns": report.txns, "conf": zookeeper.conf_dir, "logs": zookeeper.log_dir}
-        return super().finding(cause, evidence, **{**paths, "home": zookeeper.home, "myid": report.host.myid, **values})
+        known = {**paths, "home": zookeeper.home, "stores": report.stores, "myid": report.host.myid}
+        known["directories"] = list(dict.fromkeys([report.data, report.txns]))
+        return super().finding(cause, evidence, **{**known, **values})
 
-    def then_start(self, finding: Finding, repair: str = "") -> Finding:
+    @property
+    def manual_start(self) -> str:
+        if self.start_command:
+            return self.start_command
+        start = f"cd {shlex.quote(self.site.zookeeper.log_dir)} && {shlex.quote(self._script)} start"
+        if self.user != reader_name(self.host):
+            return shlex.join(["su", "-s", "/bin/sh", "-c", start, self.user])
+        return start
+
+    @property
+    def prefers_chapter(self) -> bool:
         # Chapter 1 on this host alone would start it, but then fail for another member that does not serve.
-        if self.process is None and not self.start_command and (repair or not self._others_serve):
-            start = f"cd {shlex.quote(self.site.zookeeper.log_dir)} && {shlex.quote(self._script)} start"
-            if self.user != reader_name(self.host):
-                start = shlex.join(["su", "-s", "/bin/sh", "-c", start, self.user])
-            repair = " && ".join(filter(None, [repair, start]))
-        return super().then_start(finding, repair)
+        return not self.start_command and self._others_serve
 
 
 def _is_routine(lines: Iterable[str]) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from runbook.causes import KnownCause
+from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.common.rules.log_causes import (
     CANNOT_WRITE,
@@ -16,7 +17,8 @@ from runbook.services.common.rules.log_causes import (
 
 SOURCE = "provoked with ZooKeeper 3.8.0, or from the source of 3.4.6 and 3.8.0"
 
-_LIST = "ls -l {data}/version-2 {txns}/version-2"
+_LIST = "ls -l {stores}"
+_THEN_RESTART = f", then restart: {KEEP_QUORUM}"
 _JAVA = "grep -s . {conf}/java.env {conf}/zookeeper-env.sh"
 
 
@@ -54,16 +56,16 @@ NO_DATA_DIRECTORY = _logged(
     "no-data-directory",
     r"dataLogDir \S+ is missing|Missing (data|snap) directory|Unable to create (data|snap) directory",
     "a data directory is missing",
-    "if {data} or {txns} is on a disk that is not mounted, mount it. Otherwise create it for the user of ZooKeeper, "
+    "mount the disk of {stores} if it is missing. Otherwise create the directory for the user of ZooKeeper, "
     "and start the member only while the others have a quorum, from which it copies all data",
-    on_host="ls -ld {data} {txns}; cat /etc/fstab",
+    on_host="ls -ld {directories}; cat /etc/fstab",
 )
 NO_ACCESS = _logged(
     "no-access",
     r"Cannot write to (data|snap) directory|\(Permission denied\)|AccessDeniedException",
     "ZooKeeper has no access to its files",
     "give its files to the user that runs ZooKeeper (chown -R), then start it",
-    on_host="ls -lR {data} {txns} {logs}",
+    on_host="ls -lR {directories} {logs}",
 )
 MYID_MISSING = _logged(
     "myid-missing",
@@ -224,7 +226,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "log-not-truncated",
         r"Not able to truncate the log|Unable to truncate Txn log|Failed to process transaction type",
         "its transaction log cannot be brought to the leader's state",
-        "while the others have a quorum, move version-2 aside in {data} and in {txns}, then start",
+        "while the others have a quorum, move {stores} aside, then start",
         on_host=_LIST,
     ),
     _logged(
@@ -232,7 +234,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         r"Unable to load database on disk|Found null in .*Epoch|(current|accepted)Epoch|the (current|"
         r"accepted) epoch",
         "the files on disk do not match each other",
-        "copy version-2; then, while the others have a quorum, move version-2 aside in {data} and in {txns}, and start",
+        "copy version-2; then, while the others have a quorum, move {stores} aside, and start",
         on_host=_LIST,
     ),
     _logged(
@@ -259,14 +261,14 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "election-port-closed",
         r"As I'm leaving the listener thread|Leaving listener thread for address",
         "it no longer listens at its election port",
-        "check that the port is free and that its server line has an address of the host, then restart",
+        "check that the port is free and that its server line has an address of the host" + _THEN_RESTART,
         on_host="ss -lntp",
     ),
     _logged(
         "peer-credentials",
         r"Server failed to authenticate quorum learner|Authentication failed against server addr",
         "the members do not accept each other's credentials",
-        "make quorum.auth.* in zoo.cfg and the JAAS files agree on all members, then restart",
+        "make quorum.auth.* in zoo.cfg and the JAAS files agree on all members" + _THEN_RESTART,
     ),
     _logged(
         "foreign-member",
@@ -279,7 +281,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "leader-record-too-long",
         r"Unreasonable length = \d+",
         "a record of the leader is longer than jute.maxbuffer",
-        "set the same -Djute.maxbuffer, above that length, in java.env on all members, then restart",
+        "set the same -Djute.maxbuffer, above that length, in java.env on all members" + _THEN_RESTART,
         on_host=_JAVA,
     ),
     _logged(

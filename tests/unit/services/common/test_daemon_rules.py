@@ -37,8 +37,10 @@ START = "systemctl start mesos-master"
 class MasterDaemon(daemons.MasterDaemon):
     """Stands for any daemon whose start does no harm."""
 
-    def why_not_to_start(self, finding: Finding) -> str:
-        return ""
+    guard_needs_files = False
+
+    def require_former_state(self) -> None:
+        pass
 
 
 def journal(host: ModelHost, *lines: tuple[float, str]) -> ModelHost:
@@ -100,7 +102,7 @@ CASES = [
     (replace(running(open_files="64"), given={OpenFiles: 64}), "open-files", "prlimit --pid 7 --nofile=8192"),
     (running(properties={"TasksCurrent": "9", "TasksMax": "9"}), "process-limit", "TasksMax=infinity"),
     (running(properties={"CPUQuotaPerSecUSec": "10ms"}), "throttled", "CPUQuota="),
-    (ended(1).run(9, "nc", "-l").listen(8150, 9), "port-taken", "kill 9 && systemctl"),
+    (ended(1).run(9, "nc", "-l").listen(8150, 9), "port-taken", "ps -ww -fp 9"),
     (running(address="127.0.0.1"), "only-loopback", "--chapters 2"),
     (running(address="[::ffff:127.0.1.1]"), "only-loopback", "--chapters 2"),
     (running("--port=8155", port=8155), "other-port", "--chapters 2"),
@@ -147,10 +149,11 @@ def test_a_log_that_cannot_be_read_rules_nothing_out() -> None:
 
 
 @pytest.mark.parametrize("shown", [{"MemoryMax": "4194304"}, {}])
-def test_the_limit_of_memory_is_removed_from_its_drop_in(shown: dict) -> None:
+def test_the_limit_of_memory_is_traced_to_its_drop_in(shown: dict) -> None:
     host = killed(**shown).write("/etc/x.conf", "[Service]\nMemoryMax=4M\n")
     host.units[UNIT] = replace(host.units[UNIT], drop_ins=("/etc/x.conf",))
-    assert found(host)[0].command.startswith("sed -r -i.bak '/^Memory(Max|Limit)=/d' /etc/x.conf && systemctl daemon-")
+    finding, *_ = found(host)
+    assert (finding.command, "/etc/x.conf" in finding.hint) == (f"systemctl cat {UNIT}", True)
 
 
 @pytest.mark.parametrize(
@@ -187,6 +190,14 @@ def test_no_command_kills_a_daemon_a_task_or_the_system(pid: int, command: str, 
     assert (finding.id, finding.command.split()[0]) == ("daemon.port-taken", "ps")
 
 
+@pytest.mark.parametrize(
+    ("text", "is_manual"), [("manual\n", True), ("# manual\n", False), ("manual\nstart on x\n", False)]
+)
+def test_a_job_of_upstart_is_manual_by_its_override(text: str, is_manual: bool) -> None:
+    host = upstart().run(7, PROGRAM).write(f"/etc/init/{UNIT}.override", text)
+    assert [finding.id for finding in found(host)] == ["daemon.not-at-boot"] * is_manual
+
+
 # the firewall
 
 FIREWALLD = """\
@@ -196,6 +207,8 @@ FIREWALLD = """\
 -A INPUT -p icmp -j ACCEPT
 -A INPUT -j REJECT --reject-with icmp-host-prohibited
 -A IN_public -p tcp -m tcp --dport 22 -m conntrack --ctstate NEW -j ACCEPT"""
+REQUESTS = "iptables -I INPUT -s {} -d 198.51.100.11 -p tcp --dport 8150 -j ACCEPT"
+REPLIES = "iptables -I OUTPUT -s 198.51.100.11 -d {} -p tcp --sport 8150 '!' --syn -j ACCEPT"
 
 
 def filtering(rules: str, fault: str | None = None) -> ModelHost:
@@ -208,18 +221,17 @@ def filtering(rules: str, fault: str | None = None) -> ModelHost:
 @pytest.mark.parametrize(
     ("rules", "command"),
     [
-        ("-A INPUT -p tcp -m multiport --dports 80,8100:8200 -j DROP", None),
-        ("-A INPUT -p tcp -m tcp --dport 8150 -m comment --comment 'for now' -j REJECT", None),
-        ("-A OUTPUT -p tcp -m tcp --sport 8150 -j DROP", None),
-        ("-A INPUT -s 198.51.100.0/24 -j DROP", None),
-        (FIREWALLD, "iptables -I INPUT -s 198.51.100.12 -d 198.51.100.11 -p tcp --dport 8150 -j ACCEPT && "),
+        ("-A INPUT -p tcp -m multiport --dports 80,8100:8200 -j DROP", REQUESTS),
+        ("-A INPUT -p tcp -m tcp --dport 8150 -m comment --comment 'for now' -j REJECT", REQUESTS),
+        ("-A OUTPUT -p tcp -m tcp --sport 8150 -j DROP", REPLIES),
+        ("-A INPUT -s 198.51.100.0/24 -j DROP", REQUESTS),
+        (FIREWALLD, REQUESTS),
     ],
 )
-def test_the_rule_that_blocks_is_named_and_lifted(rules: str, command: str | None) -> None:
+def test_the_rule_that_blocks_is_named_and_gets_narrow_exceptions(rules: str, command: str) -> None:
     (finding,) = found(filtering(rules), filtering("", "no answer"))
     assert (finding.id, finding.command_host) == ("daemon.blocked", "node1")
-    assert finding.command.startswith(command or rules.replace("-A", "iptables -D"))
-    assert "admits all whom that kept out" in finding.hint
+    assert finding.command.split(" && ") == [command.format(f"198.51.100.1{n}") for n in (2, 3)]
 
 
 def test_a_rule_on_the_calling_host_is_reported_there() -> None:

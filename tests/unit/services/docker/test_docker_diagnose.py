@@ -114,9 +114,9 @@ def test_daemon_that_ended_has_one_cause(line: str, name: str) -> None:
 
 @pytest.mark.parametrize(
     ("text", "has_default_root", "is_moved"),
-    [('{"debug": true,}', True, True), ("", True, True), ('{"data-root": "/data",}', True, False), ("<", False, False)],
+    [('{"debug": true,}', True, False), ("", True, True), ('{"data-root": "/data",}', True, False), ("", False, False)],
 )
-def test_invalid_settings_are_moved_aside_only_if_they_locate_no_data(
+def test_invalid_settings_are_moved_aside_only_if_they_are_empty(
     text: str, has_default_root: bool, is_moved: bool
 ) -> None:
     host = failed(f"{_FILE}invalid character").write(SETTINGS, text)

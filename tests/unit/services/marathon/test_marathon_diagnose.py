@@ -111,8 +111,8 @@ def test_an_app_that_runs_has_no_findings() -> None:
     ("message", "cause", "hint"),
     [
         ("Command exited with status 3", "tasks fail", "sandbox"),
-        ("Command terminated with signal Killed", "tasks are killed, often for lack of memory", "oom-killer"),
-        ("Container exited with status 137", "tasks are killed, often for lack of memory", "oom-killer"),
+        ("Command terminated with signal Killed", "tasks are killed", "oom-killer"),
+        ("Container exited with status 137", "tasks are killed", "oom-killer"),
         (
             "None of the enabled containerizers (mesos) could create a container for the provided TaskInfo",
             None,

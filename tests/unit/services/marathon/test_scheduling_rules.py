@@ -41,6 +41,7 @@ from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import logs, masters, settings, slaves
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.mesos.slave_tasks import ended_tasks
 from runbook.services.overview.rules import versions
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Site
@@ -309,7 +310,7 @@ def test_a_missing_slave_is_told_from_a_drained_one() -> None:
     cluster = model(three("node1", "node2"), [], {mesos.machines_down: frozenset({ADDRESSES["node2"]})})
     missing, drained = cluster.found(slaves.registration)
     assert ids([missing, drained]) == [("node1", "slave.missing"), ("node2", "slave.in-maintenance")]
-    assert drained.command == "runbook operate return_slaves SITE --mode apply -p hosts=node2"
+    assert drained.command == "runbook operate return_slaves SITE -p hosts=node2"
 
 
 def test_a_lost_framework_is_reported() -> None:
@@ -346,14 +347,10 @@ def test_the_flags_of_a_slave(flags: Json, expected: list[str]) -> None:
     assert [finding.id for finding in model(three(), node1=host).found(settings.of_slave, "node1")] == expected
 
 
-@pytest.mark.parametrize("count", [1, 2])
-def test_a_url_is_corrected_on_the_host_only_if_the_masters_use_that_of_the_parameters(count: int) -> None:
+def test_a_wrong_url_is_shown_without_its_credentials() -> None:
     flags = {"master": "zk://user:secret@zk2:2181/other", "containerizers": "docker"}
     host = start(install_mesos(networked(ModelHost()), "mesos-slave", flags), "mesos-slave")
-    answers = {mesos.election: Election((MasterRecord(1, LEADER.address, "node1:5050"),) * count)}
-    (finding,) = model(three(), [], answers, node1=host).found(settings.of_slave, "node1")
-    edit = f"'s|zk2:2181/other|{SITE.mesos_zk.removeprefix('zk://')}|' /etc/mesos-slave/master && systemctl restart"
-    assert (edit in finding.command) is (count == 2)
+    (finding,) = model(three(), node1=host).found(settings.of_slave, "node1")
     assert "secret" not in str(finding)
 
 
@@ -554,10 +551,11 @@ def test_a_container_is_an_orphan_if_the_leader_knows_that_it_has_no_task() -> N
     def known(state: str, time: float) -> list[Json]:
         return [{"id": "a.1", "slave_id": "S-node1", "state": state, "statuses": [{"timestamp": time}]}]
 
-    assert orphans(three()) == ["docker stop mesos-S.run"]
-    assert orphans(three(ended=known("TASK_LOST", NOW - 100))) == ["docker stop mesos-S.run"]
+    assert orphans(three()) == ["docker logs --tail 50 mesos-S.run"]
+    assert orphans(three(ended=known("TASK_LOST", NOW - 100))) == ["docker logs --tail 50 mesos-S.run"]
     assert orphans(three(ended=known("TASK_KILLED", NOW - 1))) == []
     assert orphans(three(tasks=known("TASK_RUNNING", 0))) == []
+    assert orphans(three(tasks=known("TASK_RUNNING", 9), ended=known("TASK_FAILED", 5))) == []  # launched again
     assert orphans(three("node1")) == []
     assert orphans(three(), StartedAt="2016-05-31T07:34:17Z") == []  # after the reading began
 
@@ -579,6 +577,23 @@ def test_a_suspended_process_is_reported_if_it_is_a_task() -> None:
     assert (finding.subject, finding.next_step) == ("/hello", "next (on node1): kill -CONT 6")
 
 
+def test_a_task_that_was_launched_again_under_its_id_has_ended() -> None:
+    def run(state: str, time: float) -> list[Json]:
+        return [{"id": "a.1", "slave_id": "S-node1", "state": state, "statuses": [{"timestamp": time}]}]
+
+    before = ClusterState.of(three(tasks=run("TASK_RUNNING", 5))).live_tasks
+    again = three(tasks=run("TASK_RUNNING", 9), ended=run("TASK_FAILED", 7))
+    same = three(tasks=run("TASK_RUNNING", 9), ended=run("TASK_FAILED", 3))
+    assert [len(ended_tasks(before, ClusterState.of(state))) for state in (again, same)] == [1, 0]
+
+
+@pytest.mark.parametrize("form", ["hello.{}", "hello.{}.12", "hello.instance-{}._app.3"])
+def test_repeated_failures_belong_to_their_app_in_each_form_of_task_ids(form: str) -> None:
+    failed = {"id": form.format("0c1d2e3f-1111-11e6-8888-0242ac110002"), "slave_id": "S", "state": "TASK_FAILED"}
+    state = three(ended=[failed | {"statuses": [{"timestamp": NOW}]}] * 50)
+    assert ids(model(state, [in_11(HELLO)]).found(scheduling.repeated_failures)) == [("/hello", "app.fails-repeatedly")]
+
+
 # starts that could do harm
 
 
@@ -588,9 +603,9 @@ def why_down(kind: type[HostDaemon], host: ModelHost, answers: Mapping[Any, Any]
 
 @pytest.mark.parametrize(
     ("quorum", "replica", "harm"),
-    [("2", "replicated_log", ""), ("1", "replicated_log", "split the log"), ("2", "other", "has no replica")],
+    [("2", "replicated_log", ""), ("2", "other", "has no replica")],
 )
-def test_a_master_is_started_only_with_its_quorum_and_its_replica(quorum: str, replica: str, harm: str) -> None:
+def test_a_master_is_started_only_with_its_replica(quorum: str, replica: str, harm: str) -> None:
     host = install_mesos(ModelHost(), "mesos-master", {"quorum": quorum, "work_dir": "/w"}).mkdir(f"/w/{replica}")
     (finding,) = why_down(MasterDaemon, host)
     assert harm in finding.hint
@@ -600,7 +615,7 @@ def test_a_master_is_started_only_with_its_quorum_and_its_replica(quorum: str, r
 def test_a_slave_is_started_only_if_it_is_known_not_to_be_drained() -> None:
     host = install_mesos(ModelHost(), "mesos-slave", {})
     (finding,) = why_down(SlaveDaemon, host)
-    assert (finding.command, "can end tasks" in finding.hint) == ("systemctl start mesos-slave", True)
+    assert finding.command == "systemctl start mesos-slave"
     assert why_down(SlaveDaemon, host, {mesos.machines_down: frozenset({"node1"})}) == []
     (finding,) = why_down(SlaveDaemon, host, {mesos.machines_down: NoLeader("no leader")})
     assert "runbook plan" in finding.command
@@ -620,9 +635,10 @@ def test_a_start_that_the_runbook_has_blocked_stays_blocked(path: str, name: str
 
 
 @pytest.mark.parametrize(("program", "flag"), [("mesos-master", "zk"), ("mesos-slave", "master")])
-def test_only_a_slave_is_moved_from_another_znode_by_hand_and_with_a_warning(program: str, flag: str) -> None:
+def test_only_its_chapter_moves_a_daemon_from_another_znode_and_with_a_warning(program: str, flag: str) -> None:
     host = start(install_mesos(networked(ModelHost()), program, {flag: "zk://zk2:2181/other"}), program)
     election = Election(tuple(MasterRecord(number, LEADER.address, "node1:5050") for number in (1, 2)))
     rule = settings.of_master if flag == "zk" else settings.of_slave
     finding, *_ = model(three(), [], {mesos.election: election}, node1=host).found(rule, "node1")
-    assert ("systemctl restart" in finding.command) == ("are lost" in finding.hint) == (flag == "master")
+    assert finding.command.startswith("runbook apply")
+    assert "are lost" in finding.hint

@@ -165,7 +165,7 @@ def test_a_running_container_is_suspended_silent_or_cut_off() -> None:
     assert fault(registry().run(4711, "registry", state="T")).command == "kill -CONT 4711"
     assert fault(registry()).id == "container.unreachable"
     rules = ("-A DOCKER-USER -p tcp --dport 5000 -j DROP", "-A INPUT -p tcp --dport 5000 -j DROP")
-    assert fault(filtering(registry(), *rules)).command == "iptables -D DOCKER-USER -p tcp --dport 5000 -j DROP"
+    assert fault(filtering(registry(), *rules)).command == "iptables -S"
     mute = registry()
     mute.given[HttpReply] = REFUSED
     assert fault(mute).id == "container.silent"

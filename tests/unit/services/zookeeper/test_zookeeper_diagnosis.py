@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from local_host import PRESENT, LocalHost
 from model_cluster import ModelCluster
-from model_host import ModelHost
+from model_host import ModelHost, on_models
 from zookeeper_payloads import PAYLOADS, recorded, site_in
 
 from runbook.causes import Area
@@ -33,6 +33,7 @@ from runbook.facts.reaching import ConnectionFault
 from runbook.facts.system import ProgramPath, SystemName, Uname
 from runbook.facts.users import DeniedPaths
 from runbook.findings import Finding, Severity
+from runbook.services.common.rules.guarded import refused_start
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import PROCESS, server_lines
@@ -677,10 +678,37 @@ def test_chapter_1_is_offered_only_if_it_would_not_fail_for_another_member(membe
     assert member.finding(member.report).command.endswith("zkServer.sh start")
 
 
-def test_a_member_with_the_id_of_another_is_not_started(member: Member) -> None:
-    cluster = member.cluster(member.changed(myid=f"{member.data} 1"), dict.fromkeys(QUORUM, "follower"))
-    stopped = next(item for item in find_causes(cluster, [Area.ZOOKEEPER], ["node3"]) if item.id == "daemon.stopped")
-    assert "its myid is not 3" in stopped.hint
+@pytest.fixture
+def guarded(member: Member, monkeypatch: pytest.MonkeyPatch) -> Callable[[ModelHost], dict[str, Finding]]:
+    """Return the findings about a stopped member by their ids. The guard of chapter 1 judges its start."""
+
+    def findings(host: ModelHost) -> dict[str, Finding]:
+        modes = {"node1": "leader", "node2": "follower"}
+        with member.cluster(host.unit("zookeeper"), modes) as cluster:
+            cluster.patience, cluster.derived = None, {refused_start.__wrapped__}
+            on_models(monkeypatch, cluster.models.get)
+            monkeypatch.setattr(Ensemble, "ask", lambda _: reported(modes))
+            return {item.id: item for item in find_causes(cluster, [Area.ZOOKEEPER], ["node3"])}
+
+    return findings
+
+
+def test_a_member_with_the_id_of_another_is_started_only_with_its_own(member: Member, guarded: Callable) -> None:
+    findings = guarded(member.changed(myid=f"{member.data} 1"))
+    assert "myid is 1, expected 3" in findings["daemon.stopped"].hint
+    assert findings["daemon.stopped"].command.startswith("runbook plan")
+    assert findings["zookeeper.myid-wrong"].command.endswith("/myid && systemctl start zookeeper")
+
+
+def test_a_member_that_would_serve_standalone_is_not_started(member: Member, guarded: Callable) -> None:
+    stopped = guarded(member.with_cfg(f"dataDir={member.data}\nclientPort=2181\n"))["daemon.stopped"]
+    assert "differs from the parameters in server.1" in stopped.hint
+    assert stopped.command.startswith("runbook plan")
+
+
+def test_the_hint_for_a_stale_epoch_names_each_directory_once(member: Member) -> None:
+    finding = member.finding(member.changed(complaint="2026-01-01 - ERROR [main] - Unable to load database on disk"))
+    assert (finding.hint.count(member.data), finding.command.count(member.data)) == (1, 1)
 
 
 def test_no_id_is_written_that_zoo_cfg_gives_to_another_member(member: Member) -> None:

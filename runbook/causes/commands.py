@@ -1,0 +1,43 @@
+"""The commands of findings on a host without systemd, such as Ubuntu 14.04. The catalogue is written for systemd."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from runbook.facts import Found, HostFacts
+from runbook.facts.logs import SYSTEM_LOGS
+from runbook.facts.system import Platform
+from runbook.findings import Finding
+
+_UNIT = r"([\w@.-]+)"
+_LOGS = " ".join(SYSTEM_LOGS)
+_WITHOUT_SYSTEMD = {
+    rf"systemctl (?:reset-failed {_UNIT}|start docker\.socket) && ": "",
+    r" && systemctl enable docker": "",
+    r"`systemctl daemon-reload` and ": "",
+    r",? run `systemctl daemon-reload`": "",
+    rf"systemctl (start|stop|restart|status) {_UNIT}": r"service \2 \1",
+    rf"systemctl cat {_UNIT}": r"grep -s . /etc/init/\1.conf /etc/init/\1.override /etc/default/\1",
+    rf"journalctl -n 50 --no-pager -u {_UNIT}": r"tail -n 50 /var/log/upstart/\1.log",
+    rf"journalctl -n 50 --no-pager SYSLOG_IDENTIFIER={_UNIT}": rf"grep -sh \1 {_LOGS} | tail -n 50",
+    r"timedatectl status": "date; ntpq -pn",
+}
+
+
+def without_systemd(text: str) -> str:
+    """Return a hint or a command with the counterparts of systemd's programs under Upstart."""
+    for pattern, replacement in _WITHOUT_SYSTEMD.items():
+        text = re.sub(pattern, replacement, text)
+    return text
+
+
+def for_platform(finding: Finding, host: HostFacts) -> Finding:
+    """Return a finding with the commands that its host has. The host is asked only if that makes a difference."""
+    adapted = replace(finding, hint=without_systemd(finding.hint), command=without_systemd(finding.command))
+    if adapted == finding:
+        return finding
+    platform = host[Platform()]
+    if isinstance(platform, Found) and not platform.value.has_systemd:
+        return adapted
+    return finding

@@ -1,0 +1,36 @@
+"""Whether a restart of Docker has killed a container. Its exit status is then 137, as after a lack of memory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime
+
+from runbook.causes import ClusterReading
+from runbook.errors import RunbookError
+from runbook.facts import HostFacts
+from runbook.facts.system import Clock
+from runbook.findings import Finding
+from runbook.services.common.rules.daemon import DockerDaemon
+
+NEAR = 60.0
+"""Seconds around the start of Docker. A daemon that stops kills containers before it; after a crash, the next does."""
+
+
+def with_restart(cluster: ClusterReading, host: HostFacts, finding: Finding, ended: str) -> Finding:
+    """Return the finding about a killed container, corrected if Docker started at about `ended`, an ISO time."""
+    try:
+        process = DockerDaemon(cluster, host).process
+        clock = host.need(Clock())
+    except RunbookError:
+        return finding
+    if process is None or not ended:
+        return finding
+    distance = abs(clock.time_of(process.started) - datetime.fromisoformat(ended).timestamp())
+    if distance > NEAR:
+        return finding
+    return replace(
+        finding,
+        evidence=f"Docker started within {distance:.0f} s of that end: {finding.evidence}",
+        hint=f"probably the restart of Docker on {host.name} killed it, and Marathon replaces it. If nobody restarted "
+        "Docker, read its log",
+    )

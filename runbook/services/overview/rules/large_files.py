@@ -1,0 +1,57 @@
+"""The files that fill a disk, and how to empty the log of a container. Source: Docker, 'JSON File logging driver'."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+from dataclasses import replace
+
+from runbook.facts import Found, HostFacts
+from runbook.facts.containers import InspectedContainer
+from runbook.facts.disks import DiskSpace, LargeFiles
+from runbook.findings import Finding
+from runbook.services.overview.rules.directories import DOCKER, LOGS, SANDBOXES, Content
+from runbook.wording import size
+
+SHARE = 0.05
+"""A file that takes less of the used space is not what fills a disk."""
+NAMED = 2
+"""The output of a task is both in Docker's log and in its sandbox."""
+
+
+def with_large_files(finding: Finding, host: HostFacts, space: DiskSpace, contents: Mapping[str, Content]) -> Finding:
+    """Return the finding about a full disk with its largest files, if any is large. `contents`: its directories."""
+    of_docker = [f"{path}/containers" for path, content in contents.items() if content is DOCKER]
+    likely = [path for path, content in contents.items() if content in (LOGS, SANDBOXES)]
+    least = int(space.used * SHARE)
+    answer = host[LargeFiles(least // 1024, tuple(dict.fromkeys([*of_docker, *likely, space.mount])))]
+    if not isinstance(answer, Found):
+        return finding
+    sizes = {path: taken for path, taken in answer.value.items() if taken >= least}  # a sparse file is only long
+    largest = sorted(sizes, key=sizes.__getitem__, reverse=True)[:NAMED]
+    for path in largest:
+        log = re.fullmatch(r"(.*)/([0-9a-f]{64})/\2-json\.log", path)
+        if log and log[1] in of_docker:
+            return _of_log(finding, path, sizes[path], _owner(host, log[2]))
+    named = [f"{size(sizes[path])} in {path}" for path in largest]
+    return replace(finding, evidence="; ".join([finding.evidence, *named]))
+
+
+def _owner(host: HostFacts, container_id: str) -> str:
+    container = host[InspectedContainer(container_id)]
+    if not isinstance(container, Found):
+        return f"the container {container_id[:12]}"
+    if app := container.value.environment.get("MARATHON_APP_ID"):
+        return f"a container of {app}"
+    return f"the container {container.value.name}"
+
+
+def _of_log(finding: Finding, path: str, taken: int, owner: str) -> Finding:
+    return replace(
+        finding,
+        evidence=f"{finding.evidence}; the log of {owner} takes {size(taken)}",
+        hint="the command empties that log, whose lines are lost; the container keeps running. Removing the file would "
+        "free nothing. Then let the program log less, or set max-size in Docker's log-opts, for new containers",
+        command=f"truncate -c -s 0 {shlex.quote(path)}",
+    )
