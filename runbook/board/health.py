@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from runbook.board.sources import Reading
 from runbook.board.state import Containers, MarathonState, MastersState, MemberState, MesosState, RegistryState
-from runbook.services.mesos.host_slaves import slave_ports, slaves_by_host
+from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.overview.daemon_states import SILENT, UNKNOWN, failure_state, instance_state, master_state
 from runbook.site import Role, Site
 
@@ -45,7 +45,7 @@ def _workloads(site: Site, readings: ClusterReadings) -> Iterator[tuple[tuple[st
     """Yield the states of slaves, Marathon, Docker and the registry."""
     if mesos := readings.mesos.current:
         names = {**site.names, **mesos.names}
-        slaves = slaves_by_host(mesos.cluster, slave_ports(site), names)
+        slaves = slaves_by_host(mesos.cluster, slave_endpoints(site), names)
         for host in site.having("mesos_slave"):
             slave = slaves[host.name]
             yield (host.name, "mesos_slave"), mesos.state_of(slave) if slave else "not registered"

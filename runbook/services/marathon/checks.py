@@ -28,9 +28,10 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.daemon.protection import without_digest
-from runbook.services.common.daemon.spellings import same_machines
+from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.daemon.writing import declared_settings
 from runbook.services.common.http.client import Endpoint, Timeouts, join_failures
+from runbook.services.common.machines import is_numeric
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon import stalls
 from runbook.services.marathon.apps import app_id
@@ -121,18 +122,31 @@ def _as_asked(site: Site, views: Mapping[str, InstanceView], announced: str) -> 
     return announced
 
 
+def _misled(site: Site, views: Mapping[str, InstanceView], members: Sequence[MarathonMember]) -> Iterator[str]:
+    """Yield the standbys that stand for election by their address, but do not find the leader by its name."""
+    candidates = {member.address for member in members[1:]}
+    for host, view in views.items():
+        if view.address not in candidates or view.error is None or view.error.answer is None or view.silent:
+            continue
+        name = members[0].address.rpartition(":")[0]
+        if not is_numeric(name) and why_peers_miss(resolved_on([site.host(host)], name)):
+            yield host
+
+
 @dataclass(frozen=True)
 class Instances:
     """The state of all instances of a site at one moment.
 
     `views` has the answer of each instance by host name, `members` the members of the election, the leader first.
     `path` is the znode of the election, and `version` that of the package, which decides where flags are set.
+    `misled`: the standbys that cannot forward requests, because they cannot resolve the name of the leader.
     """
 
     views: Mapping[str, InstanceView]
     members: tuple[MarathonMember, ...]
     path: str = "/marathon/leader"
     version: str = "1.1"
+    misled: tuple[str, ...] = ()
 
     @classmethod
     def ask(cls, site: Site, *, ask_zookeeper: bool = True) -> Instances:
@@ -145,8 +159,9 @@ class Instances:
             views = {view.name: view for view in views_of(site, marathon)}
         answered = any(view.problem is None for view in views.values())
         path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
+        misled = tuple(_misled(site, views, members))
         members = tuple(replace(member, address=_as_asked(site, views, member.address)) for member in members)
-        return cls(views, members, path, site.marathon.version)
+        return cls(views, members, path, site.marathon.version, misled)
 
     @property
     def answering(self) -> dict[str, InstanceView]:
@@ -195,6 +210,8 @@ class Instances:
             return CheckOutcome(True, f"no other instance depends on {host}")
         if others:
             return CheckOutcome(True, f"{', '.join(others)} answer")
+        if self.misled:
+            return CheckOutcome(True, f"{', '.join(self.misled)} can take over, but cannot resolve the leader's name")
         if view.silent:
             hint = f"{_CHECK_ACCESS}; if the instance hangs, run systemctl stop marathon on {host}"
             text = f"unknown whether {host} serves, and no other instance answers: {view.problem}"
@@ -202,8 +219,13 @@ class Instances:
         return CheckOutcome(False, f"only {host} answers", self._frame, "start the other instances first")
 
     def is_back(self, host: str) -> CheckOutcome:
-        """4.2: the restarted instance on `host` answers, which it only does if it reaches a leader."""
+        """4.2: the restarted instance on `host` answers, which it only does if it reaches a leader.
+
+        One that is `misled` counts as back: it cannot answer before the leader, which is restarted last, is renamed.
+        """
         view = self.views[host]
+        if host in self.misled:
+            return CheckOutcome(True, f"{host} stands for election, but cannot resolve the leader's name")
         if view.problem is not None:
             return CheckOutcome(False, view.problem, hint="read its log: journalctl -t marathon")
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")

@@ -515,9 +515,8 @@ class Registrations:
         """The registered slaves, by host name. One at another port counts only if none is at the host's `ip:port`."""
         if self.cluster is None:
             return {}
-        ports = {host: int(address.rpartition(":")[2]) for host, address in self.addresses.items()}
         names = {_ip(address): host for host, address in self.addresses.items()}
-        slaves = slaves_by_host(self.cluster, ports, names)
+        slaves = slaves_by_host(self.cluster, self.addresses, names)
         return {host: slave for host in self.addresses if (slave := slaves[host])}
 
     @classmethod

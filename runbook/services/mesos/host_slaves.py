@@ -16,28 +16,28 @@ def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
     return names.get(slave.address) or names.get(slave.hostname) or slave.hostname
 
 
-def slave_ports(site: Site) -> dict[str, int]:
-    """Return the port of each host's slave in the parameters."""
-    return {host.name: site.on(host).mesos.slave.port for host in site.having("mesos_slave")}
+def slave_endpoints(site: Site) -> dict[str, str]:
+    """Return the `address:port` of each host's slave in the parameters."""
+    return {host.name: f"{host.address}:{site.on(host).mesos.slave.port}" for host in site.having("mesos_slave")}
 
 
 def slaves_by_host(
-    state: ClusterState, ports: Mapping[str, int], names: Mapping[str, str]
+    state: ClusterState, endpoints: Mapping[str, str], names: Mapping[str, str]
 ) -> dict[str, SlaveRecord | None]:
-    """Return the slave of each host in `ports`, or None, and then the slaves of other machines.
+    """Return the slave of each host in `endpoints`, or None, and then the slaves of other machines.
 
     `names`: the hosts by the spellings of their addresses. Of several slaves the one at the host's address and port
     counts, then the active one: a slave that has registered again is listed beside its earlier registration.
     """
 
     def rank(slave: SlaveRecord) -> tuple[bool, bool, bool]:
-        port = ports.get(host_name(slave, names))
-        return slave.address in names, slave.endpoint.endswith(f":{port}"), slave.active
+        address, _, port = endpoints.get(host_name(slave, names), "").rpartition(":")
+        return slave.address == address, slave.endpoint.endswith(f":{port}"), slave.active
 
-    slaves: dict[str, SlaveRecord | None] = dict.fromkeys(ports)
+    slaves: dict[str, SlaveRecord | None] = dict.fromkeys(endpoints)
     for slave in sorted(state.slaves, key=rank):
         name = host_name(slave, names)
-        if name in ports and slave.address not in names and slave.hostname not in names:
+        if name in endpoints and slave.address not in names and slave.hostname not in names:
             name = f"{slave.hostname} at {slave.endpoint}"  # another machine, which is only called like that host
         slaves[name] = slave
     return slaves

@@ -18,7 +18,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
 from runbook.services.mesos.election import MasterView, judge_masters
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.host_slaves import slave_ports, slaves_by_host
+from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import election, leader_state, master_views
 from runbook.services.overview.daemon_states import (
@@ -178,7 +178,7 @@ def marathon_status(views: Sequence[InstanceView]) -> PartStatus:
 
 def slaves_status(site: Site, leader: ClusterState) -> PartStatus:
     """Judge the slaves of a site by the state of the leading master."""
-    slaves = slaves_by_host(leader, slave_ports(site), host_names(site, leader))
+    slaves = slaves_by_host(leader, slave_endpoints(site), host_names(site, leader))
     states = {name: slave_state(slave) if slave else "not registered" for name, slave in slaves.items()}
     active = sum(state == "active" for state in states.values())
     return _judged("slaves", f"{active} of {len(states)} active", states, ("active",), works=active > 0)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import shlex
 from collections import Counter
@@ -26,6 +27,17 @@ def test_each_id_is_well_formed_and_names_one_cause() -> None:
 def test_no_id_is_removed_or_renamed() -> None:
     """Users' scripts match them. Add the id of a new cause to ids.txt."""
     assert {cause.id for cause in causes_of()} == set(Path(__file__).with_name("ids.txt").read_text().split())
+
+
+def test_every_finding_of_the_daily_check_has_a_documented_id() -> None:
+    """Those of rules have the id of their cause. This covers the other sections."""
+    documented = (ROOT / "docs/reference/status.md").read_text()
+    for file in (ROOT / "runbook/operations/cluster_check").glob("*.py"):
+        for call in ast.walk(ast.parse(file.read_text())):
+            if isinstance(call, ast.Call) and ast.unparse(call.func) == "Finding":
+                given = next((keyword.value for keyword in call.keywords if keyword.arg == "id"), None)
+                assert given is not None, f"{file.name}:{call.lineno}"
+                assert not isinstance(given, ast.Constant) or f"`{given.value}`" in documented
 
 
 def test_a_rule_that_foresees_finds_only_risks() -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, diagnosis, host_rule, question, text
 from runbook.causes.diagnosis import WORKERS_EXAMINED, Diagnosis, check_everything, find_causes
+from runbook.causes.roots import PlacedFinding, with_consequences
 from runbook.causes.rule import CannotTell, Rule
 from runbook.errors import HostUnreachable, ServiceError
 from runbook.facts import HostFacts, Unknown
@@ -19,6 +20,7 @@ from runbook.facts.host import FactBatch
 from runbook.facts.system import ProgramPath, ReaderId
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
+from runbook.services.marathon.task_failures import PULL_FAILS
 from runbook.site import Site
 
 ALL = "zookeeper, mesos_master, mesos_slave, marathon, docker"
@@ -230,3 +232,12 @@ def test_only_a_planned_outage_is_a_warning_that_explains_effects(
     drained = cluster_rule(Area.SLAVES, "drained", known)(lambda _: [known.finding("node2", "seen")])
     result = search(drained, always(Area.APPS, Kind.EFFECT, "lost", "/web", "node2"))
     assert [root.cause for root in result.roots] == roots
+
+
+def test_a_trouble_of_the_registrys_host_explains_a_pull_only_through_the_registry() -> None:
+    finding = Finding("/web", "pull", "", "", involves=("node2",))
+    pull = PlacedFinding(finding, Area.APPS, PULL_FAILS.kind, follows=PULL_FAILS.follows)
+    disk = PlacedFinding(Finding("node1", "full", "", ""), Area.HOST, Kind.ROOT)
+    registry = PlacedFinding(Finding("node1", "down", "", ""), Area.REGISTRY, Kind.SYMPTOM)
+    assert with_consequences([disk, pull]) == {disk: [], pull: []}
+    assert with_consequences([disk, registry, pull]) == {disk: [registry, pull]}

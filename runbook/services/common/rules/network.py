@@ -107,8 +107,19 @@ def obstacles(
     if unexplained:
         names = list(dict.fromkeys(connection.caller.name for connection in unexplained))
         port = unexplained[0].packet.destination_port
-        evidence = f"{daemon.program} listens at port {port}, but {first(names, 3)} got: {unexplained[0].error}"
+        place = _listening_place(daemon, unexplained[0].packet)
+        evidence = f"{daemon.program} listens at {place}, but {first(names, 3)} got: {unexplained[0].error}"
         yield daemon.finding(UNREACHABLE, evidence, port=port, callers=names, involves=names)
+
+
+def _listening_place(daemon: HostDaemon, packet: Packet) -> str:
+    """Return the port of a daemon, with its address if the packet goes to another one."""
+    port = packet.destination_port
+    addresses = [socket.address for socket in own_sockets(daemon) if socket.port == port]
+    plain = {address.strip("[]").removeprefix("::ffff:") for address in addresses}
+    if plain.isdisjoint({"*", "0.0.0.0", "::", packet.destination}):
+        return f"{addresses[0]}:{port}, not at {packet.destination}"
+    return f"port {port}"
 
 
 def _connections(daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role]) -> Iterator[_Link]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
 from runbook.findings import Finding, Severity
-from runbook.services.mesos.host_slaves import slave_ports, slaves_by_host
+from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
 from runbook.services.mesos.log_causes import LOG, OF_THE_PAST
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.questions import is_down, leader_state, slave_hosts
@@ -48,4 +48,4 @@ def registration(cluster: ClusterReading) -> Iterator[Finding]:
 @question
 def registrations(cluster: ClusterReading) -> dict[str, SlaveRecord | None]:
     """Return the slave of each host, or None. Raises ServiceError."""
-    return slaves_by_host(leader_state(cluster), slave_ports(cluster.site), slave_hosts(cluster))
+    return slaves_by_host(leader_state(cluster), slave_endpoints(cluster.site), slave_hosts(cluster))

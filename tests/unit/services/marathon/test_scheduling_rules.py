@@ -20,17 +20,22 @@ from model_host import ModelHost
 from runbook.causes.baseline import DAY
 from runbook.causes.diagnosis import _Run
 from runbook.causes.thresholds import Thresholds
-from runbook.errors import HostUnreachable, NoLeader, NotReady
+from runbook.errors import HostUnreachable, LeaderUnreachable, NoLeader, NotReady
 from runbook.facts import Unknown
 from runbook.facts.containers import ContainerDetails, InspectedContainer
 from runbook.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
 from runbook.findings import Finding
+from runbook.services.common.daemon import addresses, writing
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.http.client import Answer
+from runbook.services.common.machines import MachineReport
 from runbook.services.common.rules import starting
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.marathon import questions as marathon
 from runbook.services.marathon import restore_guard
 from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.checks import Instances, MarathonMember, _misled
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.rules import apps as app_rules
 from runbook.services.marathon.rules import containers, instances, scheduling
@@ -323,7 +328,7 @@ def test_a_lost_framework_is_reported() -> None:
 
 def networked(host: ModelHost) -> ModelHost:
     names = {"localhost": ResolvedName(("127.0.0.1",)), "zk2": ResolvedName((ADDRESSES["node2"],))}
-    host.given[Interfaces] = (("lo", "127.0.0.1"), ("eth0", ADDRESSES["node1"]))
+    host.given[Interfaces] = (("lo", "127.0.0.1"), ("eth0", ADDRESSES["node1"]), ("docker0", "172.17.0.1"))
     host.given[NameAddresses] = lambda fact: names.get(fact.name)
     return host.write("/var/run/docker.sock", "")
 
@@ -337,6 +342,7 @@ def networked(host: ModelHost) -> ModelHost:
         ({"master": "zk://zk2:2181/other"}, ["mesos.zk-url-wrong"]),
         ({"master": "zk://zk2:2182,gone:2181/mesos"}, ["mesos.zk-url-wrong"]),
         ({"ip": "192.0.2.9"}, ["mesos.ip-wrong"]),
+        ({"ip": "172.17.0.1"}, ["mesos.ip-wrong"]),
         ({"ip": "127.0.0.1"}, ["mesos.ip-wrong"]),
         ({"containerizers": None}, ["slave.no-containerizer"]),
     ],
@@ -366,6 +372,42 @@ def test_the_name_that_marathon_announces_is_resolved_on_a_peer(name: str, is_wr
     host = start(install_marathon(networked(ModelHost()), flags), "marathon")
     findings = model(three(), node1=host, node2=networked(ModelHost())).found(instances.flags_of_instance, "node1")
     assert ids(findings) == [("node1", "marathon.hostname-wrong")] * is_wrong
+
+
+@pytest.mark.parametrize(("on_peers", "is_wrong"), [((ADDRESSES["node1"],), False), ((), True), (("127.0.1.1",), True)])
+def test_chapter_4_corrects_the_names_that_the_rule_reports(
+    on_peers: tuple[str, ...], is_wrong: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def machine_of(host: Any, *_: str) -> MachineReport:
+        resolved = (host.address,) if host.name == "node1" else on_peers
+        return MachineReport(host.name, "", (host.address,), (), {"m1": resolved})
+
+    monkeypatch.setattr(addresses, "machine_of", machine_of)
+    given = {"master": SITE.mesos_zk, "zk": SITE.marathon_zk, "hostname": "m1"}
+    host, peer = start(install_marathon(networked(ModelHost()), given), "marathon"), ModelHost()
+    peer.given[NameAddresses] = ResolvedName(on_peers) if on_peers else None
+    assert bool(model(three(), node1=host, node3=peer).found(instances.flags_of_instance, "node1")) == is_wrong
+    flags = writing.seen_from(SITE, SITE.hosts[0], Flags.read(instances.flag_source(SITE), host.facts()))
+    assert bool(writing.edits_for(writing.own_settings({"hostname": ADDRESSES["node1"]}), flags)) == is_wrong
+
+    # While node1 leads, node2 cannot forward requests. Only a wrong name lets the restarts go on.
+    error = LeaderUnreachable("502", answer=Answer("", 502, {}, b""))
+    views = {"node1": INSTANCES[0], "node2": InstanceView("node2", "node2:8080", problem="502", error=error)}
+    members = (
+        MarathonMember(znode="member_1", sequence=1, address="m1:8080"),
+        MarathonMember(znode="member_2", sequence=2, address="node2:8080"),
+    )
+    asked = Instances(views, members, misled=tuple(_misled(SITE, views, members)))
+    assert (asked.is_back("node2").holds, asked.can_spare("node1").holds) == (is_wrong, is_wrong)
+
+
+@pytest.mark.parametrize(("kept", "is_named"), [("172.17.0.1", True), (ADDRESSES["node1"], False)])
+def test_a_hint_begins_with_as_found_if_that_keeps_the_wrong_value(kept: str, is_named: bool) -> None:
+    site = Site.parse(f"name: test\nas_found: {{node1: {{mesos_slave.ip: {kept}}}}}\nhosts:\n{HOSTS}", Path("test.yml"))
+    flags = {"master": SITE.mesos_zk, "ip": "172.17.0.1", "containerizers": "docker,mesos"}
+    host = start(install_mesos(networked(ModelHost()), "mesos-slave", flags), "mesos-slave")
+    (finding,) = model(three(), site=site, node1=host).found(settings.of_slave, "node1")
+    assert finding.hint.startswith("first remove mesos_slave.ip from as_found; ") == is_named
 
 
 @pytest.mark.parametrize(
