@@ -94,4 +94,5 @@ def test_healthy_lab_has_no_finding_in_status_and_no_problem_in_the_daily_check(
     assert (status.status, status.findings) == (0, [])
     daily = terminal.daily_check()
     assert daily.status in (0, 3)
-    assert [finding.text for finding in daily.findings if finding.is_problem or finding.id not in USUAL] == []
+    usual = (*USUAL, "authentication.", "backup.")  # the lab's services are open, and it has no backups
+    assert [item.text for item in daily.findings if item.is_problem or not item.id.startswith(usual)] == []

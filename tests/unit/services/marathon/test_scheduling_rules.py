@@ -403,7 +403,7 @@ def test_chapter_4_corrects_the_names_that_the_rule_reports(
 
 @pytest.mark.parametrize(("kept", "is_named"), [("172.17.0.1", True), (ADDRESSES["node1"], False)])
 def test_a_hint_begins_with_as_found_if_that_keeps_the_wrong_value(kept: str, is_named: bool) -> None:
-    site = Site.parse(f"name: test\nas_found: {{node1: {{mesos_slave.ip: {kept}}}}}\nhosts:\n{HOSTS}", Path("test.yml"))
+    site = Site.parse(f"name: test\nas_found: {{mesos_slave.ip: {{node1: {kept}}}}}\nhosts:\n{HOSTS}", Path("test.yml"))
     flags = {"master": SITE.mesos_zk, "ip": "172.17.0.1", "containerizers": "docker,mesos"}
     host = start(install_mesos(networked(ModelHost()), "mesos-slave", flags), "mesos-slave")
     (finding,) = model(three(), site=site, node1=host).found(settings.of_slave, "node1")
