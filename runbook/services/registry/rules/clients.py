@@ -7,6 +7,7 @@ as it is before chapter 7.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, question
 from runbook.facts import HostFacts
@@ -24,6 +25,8 @@ from runbook.services.registry import proxy
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.rules.server import APPLY, failure
 from runbook.services.registry.trust import CERTIFICATES, FLAG, KEY, Trust, insecure_flags, judge, trusts
+from runbook.site import Site
+from runbook.site.as_found import TRUST, found_on
 
 UNTRUSTED = KnownCause(
     "docker.registry-untrusted",
@@ -104,12 +107,19 @@ def trust(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     if trusts(own.effective, address):
         yield UNVERIFIED.finding(host.name, f"{address} is among its insecure registries", address=address)
     elif site.registry.security == "tls":
-        yield UNTRUSTED.finding(host.name, f"{ca.path}: {reason}", address=address)
+        yield _untrusted(site, host.name, f"{ca.path}: {reason}")
     else:
         evidence = f"{address} is not among the insecure registries of Docker: {', '.join(own.effective) or 'none'}"
         if trusts(own.listed or (), address):
             evidence += f"; it is in {SETTINGS}, which Docker has not read since"
-        yield UNTRUSTED.finding(host.name, evidence, address=address)
+        yield _untrusted(site, host.name, evidence)
+
+
+def _untrusted(site: Site, host: str, evidence: str) -> Finding:
+    finding = UNTRUSTED.finding(host, evidence, address=site.registry_address)
+    if TRUST in found_on(site, host):  # chapter 7 would leave this host as it is
+        return replace(finding, hint=f"first remove '{TRUST}' from as_found; {finding.hint}")
+    return finding
 
 
 @host_rule(Area.DOCKER, "insecure registries", SET_TWICE, foresees=True)
