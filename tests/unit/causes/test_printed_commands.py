@@ -28,10 +28,10 @@ from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.rules import starting
 from runbook.services.common.rules.daemon import HostDaemon
+from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.common.rules.guarded import refused_start
 from runbook.services.docker.rules.network import CHAINS_GONE
 from runbook.services.docker.rules.published import blocked
-from runbook.services.docker.rules.restarts import with_restart
 from runbook.services.marathon import restore_guard, task_failures
 from runbook.services.marathon.rules.daemon import MarathonDaemon
 from runbook.services.mesos.rules.daemons import MasterDaemon

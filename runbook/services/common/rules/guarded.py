@@ -6,23 +6,29 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import copy_context
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from runbook.causes import ClusterReading, question
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change
-
-if TYPE_CHECKING:
-    from runbook.services.common.rules.daemon import HostDaemon
+from runbook.steps.services import Guard
 
 _READS = 3
 """A guard reads several things in turn, so it gets this many times the patience for one."""
 
 
+class HasGuard(Protocol):
+    """A daemon on a host."""
+
+    def guard(self) -> Guard | None:
+        """Return the guard of the step that starts it."""
+
+
 @question
 def refused_start(
-    cluster: ClusterReading, kind: type[HostDaemon], host: str, written: tuple[str, ...]
+    cluster: ClusterReading, kind: Callable[[ClusterReading, HostFacts], HasGuard], host: str, written: tuple[str, ...]
 ) -> CheckOutcome | None:
     """Return the first precondition of a start that does not hold; None if all hold. Raises RunbookError.
 

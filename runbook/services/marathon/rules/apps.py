@@ -16,7 +16,7 @@ from runbook.facts.listeners import listeners
 from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Severity
 from runbook.services.common.deployments import instance_url
-from runbook.services.docker.rules.restarts import with_restart
+from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import diagnose, task_failures, waiting
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.completeness import app_state, is_rolled_out, task_counts
