@@ -94,6 +94,8 @@ NOT_SENT = {
     "if the program needs an address": "a hint for an exported command",
     "`replace` it by $(": "a hint for an exported command",
     "next: cd ": "a hint for the operator's own shell",
+    "systemctl (?:reset-failed ": "a regular expression",
+    " && systemctl enable docker": "a regular expression",
 }
 """The beginnings of strings that look like sh but are not sent in scripts."""
 
