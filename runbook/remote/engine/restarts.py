@@ -43,6 +43,7 @@ class CallRestarts:
     rolls_back: bool = True
     rollback_after: Callable[[], float] | None = None
     _unwell: set[str] = field(default_factory=set)
+    _not_rolled_back: set[tuple[str, str]] = field(default_factory=set)
 
     def open_on(self, run: HostRun) -> list[OpenRestart]:
         """Return the open restarts of a host that belong to this call."""
@@ -161,9 +162,11 @@ class CallRestarts:
         return False
 
     def _take_back(self, run: HostRun, failed: Sequence[OpenRestart], report: RollbackReport) -> None:
-        others = [other for other in (*self.runs, *self.outside) if other is not run]
-
         def rollback(restarts: Sequence[OpenRestart]) -> Rollback:
+            # A host whose own restart was not rolled back keeps its files: its daemon may have migrated its data.
+            labels = {restart.label for restart in restarts}
+            judged = {run.host} | {host for host, label in self._not_rolled_back if label in labels}
+            others = [other for other in (*self.runs, *self.outside) if other.host not in judged]
             return Rollback(run, restarts, others, self.undo, self.approval, self.health, report)
 
         for restart in failed:
@@ -174,6 +177,7 @@ class CallRestarts:
             backup = f"any files that this run replaced, except secret ones, are in {state_path('backup', run.record)}"
             report.add_state(run.host, f"{restart.label} is not rolled back: {reason}; {backup}")
             rollback([restart]).spare_others()
+            self._not_rolled_back.add((run.host, restart.label))
             self._close(run, restart)
         if revocable := [restart for restart in failed if restart.is_revocable]:
             if self.rolls_back:

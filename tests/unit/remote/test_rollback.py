@@ -246,6 +246,15 @@ def test_other_hosts_lose_the_bad_file_also_without_a_way_back(shop: Shop) -> No
     assert [shop.path(host).read_text() for host in shop.hosts] == ["exits", "good"]
 
 
+def test_a_host_that_is_not_rolled_back_keeps_its_files_when_another_fails_too(shop: Shop) -> None:
+    def steps(host):
+        return shop.steps("exits", irreversible="it migrates" if host.name == "node1" else "")(host)
+
+    with pytest.raises(ApplyFailed, match="node1: service shop is not rolled back"):
+        shop.hosts.apply(steps)
+    assert [shop.path(host).read_text() for host in shop.hosts] == ["exits", "good"]
+
+
 def test_a_stopped_daemon_that_does_not_start_leaves_no_bad_file_where_one_runs(shop: Shop) -> None:
     shop.hosts.only("node1").apply(lambda host: [shop.service(host, running=False)])
     shop.hosts.apply(lambda host: [shop.file(host, "exits")])
