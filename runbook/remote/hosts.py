@@ -131,6 +131,7 @@ class Hosts:
     rolls_back: bool = field(default=True, kw_only=True, repr=False)
     undo: UndoLog = field(default_factory=UndoLog, kw_only=True, repr=False, compare=False)
     as_found: Mapping[str, AsFound] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+    _readings: Callable[[str], HostFacts] | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     @classmethod
     def of(cls, site: Site, role: str | None = None, mode: Mode | str = Mode.PLAN, yes: bool = False) -> Hosts:
@@ -164,6 +165,10 @@ class Hosts:
         If a selected host does not run it, a call fails before any host is changed. `verify` skips that host.
         """
         return replace(self, concerns_daemons=True)
+
+    def verifying(self, readings: Callable[[str], HostFacts]) -> Hosts:
+        """Return these hosts in mode `verify`, with the facts that `readings` returns for the name of a host."""
+        return replace(self, mode=Mode.VERIFY, _readings=readings)
 
     def selected(self) -> Hosts:
         """Return the hosts of this selection that may be changed."""
@@ -243,7 +248,7 @@ class Hosts:
 
     def reading(self, name: str) -> HostFacts:
         """Begin a reading of the host of the site with this name."""
-        host = host_facts(self.session(name), self.mode)
+        host = self._readings(name) if self._readings else host_facts(self.session(name), self.mode)
         host.as_found = self._found_on(name)
         return host
 
@@ -473,6 +478,8 @@ class Hosts:
         session = self._fleet.sessions[host.name]
         run = HostRun(session, _steps_of(host, steps), self.mode, self.record, deadline, choices=self.choices)
         run.undo = self.undo
+        if self._readings:
+            run.reading = self._readings(host.name)
         run.as_found = self._found_on(host.name)
         if self.concerns_daemons:
             run.support = partial(daemon_support, self.site, host)

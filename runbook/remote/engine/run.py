@@ -124,6 +124,7 @@ class HostRun:
     undo: where the changes are logged for a rollback. was_well: whether the host's daemon worked before them.
     failed_scripts: the labels of the steps whose script has exited with an error.
     as_found: the differences from the parameters that the host keeps.
+    reading: in mode `verify`, a reading that has begun already, to be used instead of a new one.
     """
 
     session: SshSession
@@ -142,6 +143,7 @@ class HostRun:
     was_well: bool = field(default=False, init=False)
     failed_scripts: set[str] = field(default_factory=set, init=False)
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
+    reading: HostFacts | None = field(default=None, kw_only=True)
     _runs: list[_StepRun] = field(init=False)
     _wave: list[_StepRun] = field(default_factory=list)
     _reconnects: int = 0
@@ -424,7 +426,11 @@ class HostRun:
         needed = [fact for run in runs for fact in run.step.needed_facts]
         if self.support is not None and not any(run.attempted for run in self._runs):
             needed.append(Platform())
-        host = host_facts(self.session, self.mode)
+        if self.reading is None:
+            host = host_facts(self.session, self.mode)
+        else:
+            host = self.reading
+            host.load(needed)
         host.as_found = self.as_found
         return PendingFacts(host, needed, runs[0].index if runs else 0)
 

@@ -117,6 +117,17 @@ KNOWN: tuple[KnownCause, ...] = (
         ),
     ),
     KnownCause(
+        "mysql.recovery-log-damaged",
+        "a log that MariaDB needs for its recovery is damaged: Aria's, or tc.log",
+        hint="suspend the app, copy the data directory, and check the disk (dmesg). Then restore a backup, or move the "
+        "named log (aria_log.*, or tc.log) away, which loses its last changes, and check all tables. Keep ib_logfile*",
+        on_host=LOG,
+        source="MariaDB 10.11: provoked on the lab with a truncated Aria log; the messages of sql/log.cc",
+        pattern=re.compile(
+            r"Aria engine: log (?:initialization failed|data error)|Aria recovery failed|Bad magic header in tc log"
+        ),
+    ),
+    KnownCause(
         "mysql.file-missing",
         "a file is missing in the data directory",
         hint="suspend the app, and restore the file or the whole directory; for a deleted binary log, remove its line "

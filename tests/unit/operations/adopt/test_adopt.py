@@ -24,7 +24,7 @@ from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.findings import Finding
 from runbook.operations.adopt.adoption import _unanswered, accepted
 from runbook.operations.adopt.apps import ASSIGNED, adopted, definition_of
-from runbook.operations.adopt.differences import _calls, findings_of
+from runbook.operations.adopt.differences import findings_of
 from runbook.operations.adopt.discovery import Access, unique_names
 from runbook.operations.adopt.draft import Draft
 from runbook.operations.adopt.member import MemberSurvey
@@ -36,6 +36,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.secrets import references
 from runbook.services.marathon.apps import differences
+from runbook.services.overview.comparison import compared_sections
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.site import Site
 
@@ -232,6 +233,10 @@ def test_a_site_without_slaves_has_none_compared() -> None:
     assert "3.2" not in dict(_calls(site.model_copy(update={"hosts": hosts}), Mock(), {}))
 
 
+def _calls(site, hosts, skipped):
+    return [(section.number, section.call) for section in compared_sections(site, hosts, skipped)]
+
+
 def test_the_container_of_a_registry_with_tls_is_compared() -> None:
     tls = "registry: {security: tls, tls: {certificate: c.pem, key: k.pem, ca: ca.pem}}\n"
     hosts = Mock()
@@ -241,7 +246,7 @@ def test_the_container_of_a_registry_with_tls_is_compared() -> None:
 
 def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.MonkeyPatch) -> None:
     site, hosts, member, service = Site.parse(DEFAULTS + IMAGES, PATH), Mock(), Mock(), Mock()
-    monkeypatch.setattr("runbook.operations.adopt.differences.running_members", lambda *_: {"node1": member})
+    monkeypatch.setattr("runbook.services.overview.comparison.running_members", lambda *_: {"node1": member})
     monkeypatch.setattr("runbook.services.zookeeper.steps.service", service)
     next(call for section, call in _calls(site, hosts, {}) if section == "1.2")()
     hosts.having().apply.call_args.args[0](site.hosts[0])
