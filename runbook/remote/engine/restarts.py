@@ -163,7 +163,7 @@ class CallRestarts:
 
     def _take_back(self, run: HostRun, failed: Sequence[OpenRestart], report: RollbackReport) -> None:
         def rollback(restarts: Sequence[OpenRestart]) -> Rollback:
-            # A host whose own restart was not rolled back keeps its files: its daemon may have migrated its data.
+            # A host that was reported as not rolled back keeps its files, whichever host fails after it.
             labels = {restart.label for restart in restarts}
             judged = {run.host} | {host for host, label in self._not_rolled_back if label in labels}
             others = [other for other in (*self.runs, *self.outside) if other.host not in judged]

@@ -247,12 +247,17 @@ def test_other_hosts_lose_the_bad_file_also_without_a_way_back(shop: Shop) -> No
 
 
 def test_a_host_that_is_not_rolled_back_keeps_its_files_when_another_fails_too(shop: Shop) -> None:
-    def steps(host):
-        return shop.steps("exits", irreversible="it migrates" if host.name == "node1" else "")(host)
+    """A daemon that keeps ending has a process now and then, and must not be taken for one that ran before."""
 
-    with pytest.raises(ApplyFailed, match="node1: service shop is not rolled back"):
+    def steps(host):
+        fails = ["sh", "-c", '"$0" start; exit 1', str(shop.path(host, "shop.sh"))]
+        return [shop.file(host, "new"), replace(shop.service(host), start=fails)]
+
+    shop.hosts.apply(lambda host: [shop.service(host, running=False)])
+    with pytest.raises(ApplyFailed) as failure:
         shop.hosts.apply(steps)
-    assert [shop.path(host).read_text() for host in shop.hosts] == ["exits", "good"]
+    assert failure.value.message.count("is not rolled back: it did not run before") == 2
+    assert [shop.path(host).read_text() for host in shop.hosts] == ["new", "new"]
 
 
 def test_a_stopped_daemon_that_does_not_start_leaves_no_bad_file_where_one_runs(shop: Shop) -> None:
