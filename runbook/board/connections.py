@@ -51,7 +51,7 @@ def sources_of(site: Site, changed: Changed) -> Sources:
         sources["containers"] = _containers(site, changed)
     if site.having("registry"):
         sources["registry"] = _registry(site, changed)
-    add("causes", lambda publish: publish(ClusterStatus.ask(site, explain=True).diagnosis or Diagnosis()), 30.0)
+    add("causes", lambda publish: publish(_causes(site)), 30.0)
     return sources
 
 
@@ -72,3 +72,7 @@ def _registry(site: Site, changed: Changed) -> Source[Any]:
             readers.registry_repositories(registry, publish)
 
     return Source("registry", read, 120.0, changed)
+
+
+def _causes(site: Site) -> Diagnosis:
+    return ClusterStatus.ask(site, explain=True, compare=False).diagnosis or Diagnosis()

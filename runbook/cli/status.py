@@ -13,7 +13,6 @@ import click
 from runbook.cli.common import echo, print_table, site_argument
 
 if TYPE_CHECKING:
-    from runbook.causes.diagnosis import Diagnosis
     from runbook.services.overview.status import ClusterStatus
 
 SHOWN = 3
@@ -29,8 +28,9 @@ SHOWN = 3
 def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     """Show the state of SITE, and the cause of any trouble.
 
-    Asks each service once, changes nothing, and leaves no record. If a part is unhealthy, it also examines the hosts
-    over SSH, and prints the cause, its evidence and the next command.
+    Asks each service, logs in to MySQL, and reads the hosts over SSH. It changes nothing, and leaves no record. If a
+    part is unhealthy, it prints the cause, its evidence, the next command, and what differs from the parameters.
+    Without SSH or MySQL's passwords it judges the rest, and names what it did not see.
 
     Exit status 0 means that the cluster is healthy, 3 that it works with less than it should have, and 1 that a part
     does not work or its state is unknown.
@@ -44,9 +44,8 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
         click.echo(json.dumps(redact_data(_as_data(result)), indent=2))
     else:
         _print_parts(result)
-        if result.diagnosis is not None:
-            for line in _explanation(result.diagnosis):
-                echo(redact(line))
+        for line in _explanation(result):
+            echo(redact(line))
         click.echo(f"{result.site}: {result.state}")
     ctx.exit(result.exit_status)
 
@@ -54,8 +53,14 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
 def _as_data(result: ClusterStatus) -> dict[str, Any]:
     from runbook.causes.diagnosis import Diagnosis
 
-    parts = [asdict(part) for part in result.parts]
-    return {"state": result.state, "site": result.site, "parts": parts, **(result.diagnosis or Diagnosis()).as_data()}
+    return {
+        "state": result.state,
+        "site": result.site,
+        "parts": [asdict(part) for part in result.parts],
+        "not_seen": result.not_seen,
+        **(result.diagnosis or Diagnosis()).as_data(),
+        "comparisons": [asdict(comparison) for comparison in result.comparisons],
+    }
 
 
 def _print_parts(result: ClusterStatus) -> None:
@@ -72,9 +77,15 @@ def _print_parts(result: ClusterStatus) -> None:
     print_table(table)
 
 
-def _explanation(diagnosis: Diagnosis) -> Iterator[str]:
+def _explanation(result: ClusterStatus) -> Iterator[str]:
     from runbook.causes import text
 
+    diagnosis = result.diagnosis
+    if diagnosis is None:  # a diagnosis has its own findings for these
+        yield from (f"not seen: {reason}" for reason in result.not_seen[:SHOWN])
+        if len(result.not_seen) > SHOWN:
+            yield "--json has the rest of what was not seen"
+        return
     findings = [*diagnosis.roots, *diagnosis.risks]
     for finding in findings[:SHOWN]:
         yield ""
@@ -82,6 +93,11 @@ def _explanation(diagnosis: Diagnosis) -> Iterator[str]:
     if further := findings[SHOWN:]:
         yield ""
         yield from text.in_brief(further)
+    if result.comparisons:
+        from runbook.services.overview.changed_text import comparison_lines
+
+        yield ""
+        yield from comparison_lines(result.comparisons)
     if not diagnosis.has_cause:
         yield ""
         yield from text.ruled_out(diagnosis)

@@ -21,10 +21,12 @@ _RANKS: Mapping[str, int] = {Severity.OK: 0, Severity.WARNING: 1, Severity.UNKNO
 def status(site: Site) -> SiteResult:
     """Return what `runbook status` finds. Raises SecretError."""
     result = ClusterStatus.ask(site)
-    ill = [part for part in result.parts if part.state is not Severity.OK]
+    ill = [part for part in result.parts if part.is_unwell]
     reason = "; ".join(f"{part.part}: {part.summary}" for part in ill) if result.parts else "it has no service to ask"
     causes = tuple(f"{part.part}: {part.state}" for part in ill)
-    return SiteResult(result.state.value, result.exit_status, reason, causes=causes)
+    unseen = [f"{part.part}: {part.summary}" for part in result.parts if not part.is_seen]
+    limits = tuple(f"not seen: {gap}" for gap in (*unseen, *result.not_seen))
+    return SiteResult(result.state.value, result.exit_status, reason, causes=causes, limits=limits)
 
 
 def check(site: Site) -> SiteResult:
@@ -51,7 +53,7 @@ def states(site: Site) -> dict[str, str]:
     """Return the state of each part of the cluster, and as `PART: NAME` of each host or app that is not well."""
     parts = ClusterStatus.ask(site).parts
     ill = {f"{part.part}: {name}": state for part in parts for name, state in part.ill.items()}
-    return {part.part: part.state.value for part in parts} | ill
+    return {part.part: part.state.value for part in parts if part.is_seen} | ill
 
 
 def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tuple[str, ...]:
@@ -63,7 +65,10 @@ def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tupl
     accepted = Severity.WARNING if may_reduce else Severity.OK
 
     def is_worse(part: PartStatus) -> bool:
-        earlier = before.get(part.part, Severity.UNKNOWN)
+        # A row that is new, or was not seen, must work now. With less than it should have, it may have done so before.
+        if part.part not in before:
+            return part.state is Severity.PROBLEM
+        earlier = before[part.part]
         if _RANKS[part.state] > max(_RANKS[earlier], _RANKS[accepted]):
             return True
         further = any(f"{part.part}: {name}" not in before for name in part.ill)

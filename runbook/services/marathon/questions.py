@@ -42,28 +42,28 @@ def joined(cluster: ClusterReading) -> dict[str, float | None]:
 @question
 def listed_apps(cluster: ClusterReading) -> list[App]:
     """Return all apps with their counts, tasks and last failures. Raises ServiceError."""
-    with _answering(cluster) as marathon:
+    with answering_client(cluster) as marathon:
         return marathon.apps_with_tasks()
 
 
 @question
 def deployments(cluster: ClusterReading) -> Sequence[Mapping[str, Any]]:
     """Return the deployments that are running. Raises ServiceError."""
-    with _answering(cluster) as marathon:
+    with answering_client(cluster) as marathon:
         return marathon.deployments()
 
 
 @question
 def launch_queue(cluster: ClusterReading) -> Sequence[Mapping[str, Any]]:
     """Return the apps whose tasks wait to be launched. Raises ServiceError."""
-    with _answering(cluster) as marathon:
+    with answering_client(cluster) as marathon:
         return marathon.queue()
 
 
 @question
 def rollback_commands(cluster: ClusterReading) -> dict[str, str]:
     """Return the command that rolls back each of the first deployments, by id; empty if it might harm data."""
-    with _answering(cluster) as marathon:
+    with answering_client(cluster) as marathon:
         return {item["id"]: rollback_command(marathon, item) for item in deployments(cluster)[:_ROLLBACKS]}
 
 
@@ -71,7 +71,7 @@ def rollback_commands(cluster: ClusterReading) -> dict[str, str]:
 def capacity(cluster: ClusterReading) -> ClusterCapacity:
     """Return the slaves as Marathon sees them. Raises ServiceError."""
     slaves = ClusterCapacity(leader_state(cluster).slaves)
-    with _answering(cluster) as marathon:
+    with answering_client(cluster) as marathon:
         return slaves.seen_by(marathon)
 
 
@@ -83,7 +83,7 @@ def declared_instances(site: Site) -> dict[str, int]:
     return declared
 
 
-def _answering(cluster: ClusterReading) -> Marathon:
+def answering_client(cluster: ClusterReading) -> Marathon:
     """Return a client for the instances that have answered, so that a silent one is not awaited again."""
     hosts = [cluster.site.host(view.name) for view in instance_views(cluster) if not view.problem]
     if not hosts:

@@ -46,12 +46,19 @@ class PartStatus:
 
     `unknown`: whether it works depends on members that could not be asked; `summary` has the cause.
     `members`: the state of each host or app, by name. What a service wrote is masked in `summary`.
+    `is_seen`: False if this machine lacks an optional access, such as a password. The part then counts for nothing.
     """
 
     part: str
     state: Severity
     summary: str
     members: Mapping[str, str]
+    is_seen: bool = True
+
+    @property
+    def is_unwell(self) -> bool:
+        """Whether the part keeps the cluster from being `ok`."""
+        return self.is_seen and self.state is not Severity.OK
 
     @property
     def ill(self) -> dict[str, str]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from runbook.causes import ClusterReading, question
 from runbook.causes.diagnosis import Diagnosis, find_causes
@@ -22,46 +24,55 @@ from runbook.services.overview.parts import slaves_status as slaves_status
 from runbook.services.overview.parts import zookeeper_status as zookeeper_status
 from runbook.site import Role, Site
 
+if TYPE_CHECKING:
+    from runbook.services.overview.changed import Comparison
+
+Ask = Callable[[ClusterReading], Iterator[PartStatus]]
+
+_ASKS: Mapping[Role, Ask] = {
+    "zookeeper": ask_zookeeper,
+    "mesos_master": ask_mesos,
+    "marathon": ask_marathon,
+    "registry": ask_registry,
+}
+
 
 @dataclass(frozen=True)
 class ClusterStatus:
-    """The parts of a cluster that its parameters describe, and the causes of their trouble if these were sought."""
+    """The parts of a cluster that its parameters describe.
+
+    not_seen: what could not be read on the hosts, each with its reason. That does not affect `state`.
+    diagnosis, comparisons: the causes of a trouble, and the differences from the parameters, if these were sought.
+    """
 
     site: str
     parts: tuple[PartStatus, ...]
     diagnosis: Diagnosis | None = None
+    not_seen: tuple[str, ...] = ()
+    comparisons: tuple[Comparison, ...] = ()
 
     @classmethod
-    def ask(cls, site: Site, *, explain: bool = False) -> ClusterStatus:
-        """Ask all services at once. One that does not answer is reported; raises SecretError.
+    def ask(cls, site: Site, *, explain: bool = False, compare: bool = True) -> ClusterStatus:
+        """Ask all services and read the hosts, at once. What does not answer is reported; raises SecretError.
 
-        With `explain`, a part that is not well starts the search for causes, also over SSH, which gives `diagnosis`.
-        Somebody waits for that, so a daemon counts as silent after `PATIENCE` seconds.
+        With `explain`, a part that is not well starts the search for causes, which gives `diagnosis`, and with
+        `compare` also `comparisons`. An operator waits for that, so a daemon counts as silent after `PATIENCE` seconds.
         """
-        asks: Mapping[Role, Callable[[ClusterReading], Iterator[PartStatus]]] = {
-            "zookeeper": ask_zookeeper,
-            "mesos_master": ask_mesos,
-            "marathon": ask_marathon,
-            "registry": ask_registry,
-        }
-
-        def ask_role(role: Role) -> list[PartStatus]:
-            parts = list(asks[role](cluster))
-            if explain and not _are_well(parts):
-                _diagnosis(cluster)  # begins while other parts still wait for a silent host
-            return parts
-
         with ClusterReading(site, patience=PATIENCE if explain else None) as cluster:
-            answers = run_concurrently(ask_role, [role for role in asks if site.having(role)])
-            parts = tuple(part for parts in answers for part in parts)
-            if explain and not _are_well(parts):
-                return cls(site.name, parts, _diagnosis(cluster))
-        return cls(site.name, parts)
+            status = _look_at(cluster, explain=explain)
+            if not explain or _are_well(status.parts):
+                return status
+            diagnosis = _diagnosis(cluster)
+            if compare:
+                from runbook.services.overview.changed import compare_unwell  # it imports the steps of all chapters
+
+                status = replace(status, comparisons=tuple(compare_unwell(cluster, status.parts, diagnosis)))
+            return replace(status, diagnosis=diagnosis)
 
     @property
     def state(self) -> Severity:
         """The worst state of any part; unknown if the site has none that could be asked."""
-        states = {part.state for part in self.parts} or {Severity.UNKNOWN}
+        states = {part.state for part in self.parts if part.is_seen} or {Severity.UNKNOWN}
         worst = (state for state in (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING) if state in states)
         return next(worst, Severity.OK)
 
@@ -71,8 +82,32 @@ class ClusterStatus:
         return {Severity.OK: 0, Severity.WARNING: 3}.get(self.state, 1)
 
 
+def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
+    # These import rules and SSH, which a program that only judges answers does not need.
+    from runbook.services.overview.mysql_row import ask_mysql
+    from runbook.services.overview.vitals import Vitals
+
+    site = cluster.site
+    asks: list[Ask] = [ask for role, ask in _ASKS.items() if site.having(role)]
+    if not asks:
+        return ClusterStatus(site.name, ())
+
+    def parts_of(ask: Ask) -> list[PartStatus]:
+        parts = list(ask(cluster))
+        if explain and not _are_well(parts):
+            _diagnosis(cluster)  # begins while other parts still wait for a silent host
+        return parts
+
+    with ThreadPoolExecutor(1, thread_name_prefix="vitals") as pool:
+        reading = pool.submit(Vitals.ask, cluster)
+        answers = run_concurrently(parts_of, [*asks, ask_mysql])
+        vitals = reading.result()
+    parts = vitals.added_to([part for parts in answers for part in parts])
+    return ClusterStatus(site.name, parts, not_seen=tuple(vitals.not_seen))
+
+
 def _are_well(parts: Iterable[PartStatus]) -> bool:
-    return all(part.state is Severity.OK for part in parts)
+    return not any(part.is_unwell for part in parts)
 
 
 @question

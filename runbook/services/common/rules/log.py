@@ -110,10 +110,14 @@ def log_command(daemon: HostDaemon) -> str:
     return f"grep -sh {shlex.quote(daemon.program)} {' '.join(SYSTEM_LOGS)} | tail -n 50"
 
 
+def errors_among(lines: Sequence[str]) -> list[str]:
+    """Return those of the last lines of a log that read like errors."""
+    return [line for line in lines[-40:] if _ERROR.search(line)]
+
+
 def last_error(lines: Sequence[str]) -> str:
     """Return the last line that reads like an error, or else the last line; empty if there is none."""
-    errors = [line for line in lines[-40:] if _ERROR.search(line)]
-    return next(reversed(errors or lines), "").strip()
+    return next(reversed(errors_among(lines) or lines), "").strip()
 
 
 def ending(daemon: HostDaemon, lines: Sequence[str], log: str = "") -> Finding:

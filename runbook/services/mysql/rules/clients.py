@@ -15,18 +15,21 @@ from typing import NamedTuple
 from pymysql.constants import ER
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
-from runbook.causes.gaps import note
+from runbook.causes.rule import CannotTell
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError, StatementRefused
+from runbook.facts import Unknown
+from runbook.facts.containers import AllContainers
 from runbook.findings import Finding, Severity
 from runbook.remote.presence import failed_tunnel
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.docker.rules.published import blocked, suspended
+from runbook.services.marathon.apps import app_id
 from runbook.services.mysql.client import ANSWER_TIMEOUT, Account, MySqlServer, MySqlSession
 from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.rules.messages import LOG
 from runbook.services.mysql.rules.server import containers, deployed, finding
 from runbook.services.mysql.steps import ROOT_PASSWORD, SECRETS, data_host
-from runbook.site.mysql_additions import is_published
+from runbook.site.mysql_definition import is_on_host_network, server_mapping
 from runbook.wording import first, plural
 
 LONG = 10
@@ -55,6 +58,8 @@ def _of_client(name: str, cause: str, kind: Kind, source: str = "MySQL 5.7, 'Err
 PASSWORD = _of_client(
     "login-refused", "the server refuses the passwords of the parameters", Kind.ROOT, "docker-library/mysql#472"
 )
+ROOT_REFUSED = replace(PASSWORD, id="mysql.root-refused", kind=Kind.RISK)
+"""The app's user can log in, so that this explains no trouble of its clients."""
 NO_DATABASE = _of_client("database-missing", "the database of the parameters is missing", Kind.ROOT)
 REFUSES = _of_client("refuses", "the server refuses the client", Kind.EFFECT)
 CLOSES = _of_client("closes-connections", "the server closes connections: it is starting or stopping", Kind.SYMPTOM)
@@ -91,7 +96,7 @@ LOCKED = KnownCause(
     on_host=_as_root("{verb} {operand}"),
     source="MySQL 5.7, 'Metadata Locking'",
 )
-CAUSES = (BLOCKED, PASSWORD, NO_DATABASE, REFUSES, CLOSES, SILENT, FULL, NEARLY_FULL, READ_ONLY, LOCKED)
+CAUSES = (BLOCKED, PASSWORD, ROOT_REFUSED, NO_DATABASE, REFUSES, CLOSES, SILENT, FULL, NEARLY_FULL, READ_ONLY, LOCKED)
 
 
 class ListedClient(NamedTuple):
@@ -117,45 +122,64 @@ class ListedClient(NamedTuple):
 
 @dataclass(frozen=True)
 class ServerState:
-    """What logins show. `errors`: of root and of the app's user. `lock`: what keeps clients from writing."""
+    """What logins show. `errors`: of root and of the app's user. `lock`: what keeps clients from writing.
+
+    `root_refusal`: why only the app's user could log in. Many servers admit root from their own host alone.
+    """
 
     errors: tuple[ServiceError, ...] = ()
     clients: tuple[ListedClient, ...] = ()
     max_connections: int = 0
     refuses_writes: bool = False
     lock: str = ""
+    root_refusal: LoginRefused | None = None
+
+
+def published_port(cluster: ClusterReading) -> int | None:
+    """Return the server's port on its host, as Marathon lists it; None without a task or such a port."""
+    app, inside = deployed(cluster), cluster.site.mysql.container_port
+    if app is None:
+        return None
+    task = next((task for task in app.tasks if task.runs), None)
+    if task is None:
+        return None
+    if is_on_host_network(dict(app.raw)):
+        return inside
+    mapping = server_mapping(dict(app.raw), inside)
+    if mapping is None:
+        return None
+    return dict(enumerate(task.ports)).get(int(mapping[-1]))
 
 
 @question
 def server_state(cluster: ClusterReading) -> ServerState:
-    """Log in as root and as the app's user. Raises SecretError."""
-    site, container = cluster.site, _serving(cluster)
-    assert container is not None
-    if not is_published(site.mysql):
-        return ServerState()
-    port = container.port_for(site.mysql.container_port)
-    server = MySqlServer(data_host(site).address, port, container.app, cluster.patience or ANSWER_TIMEOUT)
+    """Log in as root and as the app's user. That needs no SSH. Raises SecretError, TunnelFailed and CannotTell."""
+    site, port = cluster.site, published_port(cluster)
+    if port is None:
+        raise CannotTell
+    host = data_host(site)
+    server = MySqlServer(host.address, port, app_id(site.mysql.app), cluster.patience or ANSWER_TIMEOUT)
     state = ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
-    for error in filter(failed_tunnel, state.errors):
-        note(Area.MYSQL, data_host(site).name, error)
+    for error in state.errors:
+        if tunnel := failed_tunnel(error):
+            raise tunnel
     return state
 
 
 def ask(server: MySqlServer, root: Account, user: Account, database: str | None) -> ServerState:
     """Return the state of a server. One that is silent is awaited once. Raises nothing."""
-    state = ServerState()
     try:
         with server.session(root) as session:
             state = _state_of(session)
     except LoginRefused as error:
-        state = ServerState((error,))
+        state = ServerState(root_refusal=error)
     except ServiceError as error:
         return ServerState((error,))
     try:
         with server.session(user, database):
             return state
     except ServiceError as error:
-        return replace(state, errors=(*state.errors, error))
+        return replace(state, errors=(error,), root_refusal=None)
 
 
 def _state_of(session: MySqlSession) -> ServerState:
@@ -216,6 +240,10 @@ def _serving(cluster: ClusterReading) -> MySqlContainer | None:
 @cluster_rule(Area.MYSQL, "logins and locks", *CAUSES)
 def serves(cluster: ClusterReading) -> Iterator[Finding]:
     """Find a running server that refuses the accounts of the parameters, is full, read-only or locked."""
+    if published_port(cluster) and isinstance(cluster.host(data_host(cluster.site).name)[AllContainers()], Unknown):
+        for cause, evidence, values in judge(server_state(cluster)):
+            found = finding(cluster.site, cause, evidence, container="", **values)
+            yield replace(found, command="", command_host="")  # each command names the container
     container = _serving(cluster)
     if container is None:
         return
@@ -239,6 +267,8 @@ def judge(state: ServerState) -> Iterator[tuple[KnownCause, str, dict[str, objec
     for cause, error in errors.items():
         evidence = f"{usage}; {error.message}" if cause is FULL and usage else error.message
         yield cause, evidence, {"hint": error.hint or "read the log of its container"}
+    if state.root_refusal:
+        yield ROOT_REFUSED, state.root_refusal.message, {"hint": state.root_refusal.hint}
     if usage and FULL not in errors and len(state.clients) >= BUSY * state.max_connections:
         yield NEARLY_FULL, usage, {}
     if state.refuses_writes:

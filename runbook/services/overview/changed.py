@@ -1,0 +1,154 @@
+"""What has changed in the parts that are not well: their differences from the parameters, and their last errors.
+
+That covers troubles for which there is no rule. A difference is only a guess at the cause.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from runbook.causes import Area, ClusterReading, Kind
+from runbook.causes.areas import NEEDS_IN_PLACE, ROLE
+from runbook.causes.catalogue import causes_of
+from runbook.causes.diagnosis import Diagnosis
+from runbook.concurrency import run_concurrently
+from runbook.errors import RunbookError
+from runbook.findings import Finding
+from runbook.remote.diff import masked_diff
+from runbook.remote.modes import DIFFERING, Status
+from runbook.secrets import mask
+from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
+from runbook.services.common.rules.log import errors_among, recent_lines
+from runbook.services.marathon.apps import app_id, app_of
+from runbook.services.marathon.questions import answering_client, declared_instances
+from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
+from runbook.services.overview.comparison import compared_sections
+from runbook.services.overview.parts import PartStatus
+from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+
+COMPARED = 5
+"""The most hosts of one area that are compared, and the most apps."""
+
+_DAEMONS: Mapping[Area, type[HostDaemon]] = {
+    kind.area: kind for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
+}
+
+
+@dataclass(frozen=True)
+class StepDifference:
+    """What a step would change: its label, the `summary` of the change, and its `diff`. Secrets are masked."""
+
+    step: str
+    summary: str
+    diff: str
+
+
+@dataclass
+class Comparison:
+    """One `part` on the host or app `subject`. If `not_compared` has reasons, there may be further `differences`."""
+
+    part: Area
+    subject: str
+    differences: list[StepDifference] = field(default_factory=list)
+    not_compared: list[str] = field(default_factory=list)
+    last_error: str = ""
+
+
+def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnosis: Diagnosis) -> list[Comparison]:
+    """Compare the suspects among the unwell parts with the parameters. Changes nothing, and raises nothing."""
+    suspects = (suspect for part in parts if part.is_unwell for suspect in _suspects(cluster, part, diagnosis))
+    return run_concurrently(partial(_compared, cluster), dict.fromkeys(suspects))
+
+
+def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -> Iterator[tuple[Area, str]]:
+    """Yield the members of a part that are ill or have a finding. Without a root cause, add what they depend on."""
+    site, area = cluster.site, Area(part.part)
+    named = [*part.ill, *(name for finding in diagnosis.roots for name in (finding.subject, *finding.involves))]
+    declared = set(map(app_id, declared_instances(site)))
+    for app in [name for name in part.members if name in named and name in declared][:COMPARED]:
+        yield Area.APPS, app
+    has_root_cause = any(map(_is_root_cause, diagnosis.roots))
+    areas = [Area.DOCKER if area is Area.HOST else area]
+    if not has_root_cause:
+        areas += NEEDS_IN_PLACE[area]
+    for other in areas:
+        names = [name for name in _hosts_of(cluster, other) if name not in diagnosis.without_login]
+        if has_root_cause:
+            names = [name for name in names if name in named]
+        names.sort(key=lambda name: name not in named)
+        yield from ((other, name) for name in names[:COMPARED])
+
+
+def _is_root_cause(finding: Finding) -> bool:
+    return any(cause.id == finding.id and cause.kind is Kind.ROOT for cause in causes_of())
+
+
+def _hosts_of(cluster: ClusterReading, area: Area) -> list[str]:
+    """Return the hosts on which an area has steps."""
+    site, role = cluster.site, ROLE[area]
+    if role is None or area is Area.APPS or not site.having(role):
+        return []
+    if area is Area.MYSQL:
+        return [data_host(site).name] if site.mysql.image in site.images else []
+    return [host.name for host in site.having(role)]
+
+
+def _compared(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comparison:
+    comparison = Comparison(*suspect)
+    try:
+        if comparison.part is Area.APPS:
+            _compare_app(cluster, comparison)
+        else:
+            _compare_host(cluster, comparison)
+            comparison.last_error = _last_error(cluster, comparison.part, comparison.subject)
+    except RunbookError as error:
+        comparison.not_compared.append(mask(error.message))
+    except Exception as error:  # noqa: BLE001 - as for rules: an odd answer must not hide the causes that were found
+        comparison.not_compared.append(f"the comparison failed with {type(error).__name__}")
+    return comparison
+
+
+def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
+    hosts = cluster.hosts.verifying(cluster.host).only(comparison.subject).despite_read_only().for_daemons()
+    sections = [item for item in compared_sections(cluster.site, hosts, {}) if comparison.part in item.areas]
+    if not sections:
+        comparison.not_compared.append("the parameters do not declare its image")
+    for section in sections:
+        for result in section.compare():
+            summary = result.summary.partition("\n")[0]
+            if result.status in DIFFERING:
+                comparison.differences.append(StepDifference(result.step, summary, result.diff))
+            elif result.status is not Status.OK:
+                comparison.not_compared.append(f"{result.step}: {summary}")
+
+
+def _last_error(cluster: ClusterReading, area: Area, host: str) -> str:
+    """Return the last error that a daemon has logged since its start; empty if there is none."""
+    if area not in _DAEMONS:
+        return ""
+    daemon = _DAEMONS[area](cluster, cluster.host(host))
+    lines = daemon.complaints if isinstance(daemon, ZooKeeperDaemon) else recent_lines(daemon)
+    errors = errors_among(lines)
+    return mask(errors[-1].strip()) if errors else ""
+
+
+def _compare_app(cluster: ClusterReading, comparison: Comparison) -> None:
+    site, name = cluster.site, comparison.subject
+    if name == app_id(site.mysql.app) and site.mysql.image in site.images:
+        desired = mysql_app(site, slave_hostname(site))
+    else:
+        desired = app_of(site, name)
+    with answering_client(cluster) as marathon:
+        current, differences = marathon.compare(desired)
+    if current is None:
+        comparison.differences.append(StepDifference(f"app {name}", "create", ""))
+        return
+    if differences:
+        diff = masked_diff("".join(difference.diff for difference in differences))
+        comparison.differences.append(StepDifference(f"app {name}", "update", diff))
+    if failure := current.get("lastTaskFailure"):
+        comparison.last_error = mask(f"{failure.get('timestamp', '')} {failure.get('message', '')}".strip())

@@ -1,0 +1,63 @@
+"""Comparisons with the parameters as lines for a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from runbook.causes.text import WIDTH
+from runbook.services.overview.changed import Comparison, StepDifference
+from runbook.wording import first, plural
+
+STEPS = 4
+"""The most differences that are shown for one host or app."""
+DIFF_LINES = 6
+"""The most lines that are shown of one difference."""
+
+
+def comparison_lines(comparisons: Sequence[Comparison]) -> Iterator[str]:
+    """Yield each difference beside the last error of its program. Hosts with the same lines share them."""
+    if any(comparison.differences for comparison in comparisons):
+        yield "Compared with the parameters (- current, + desired). A difference may be the cause, or be unrelated:"
+    else:
+        yield "Compared with the parameters:"
+    subjects: dict[tuple[str, tuple[str, ...]], list[str]] = {}
+    for comparison in sorted(comparisons, key=lambda comparison: not comparison.differences):
+        subjects.setdefault((comparison.part, tuple(_details(comparison))), []).append(comparison.subject)
+    for (part, (verdict, *details)), names in subjects.items():
+        yield f"  {first(names, 5)} ({part}): {verdict}"
+        yield from (f"    {_shortened(line)}" for line in details)
+
+
+def _details(comparison: Comparison) -> Iterator[str]:
+    if comparison.differences:
+        yield plural(len(comparison.differences), "difference")
+    elif comparison.not_compared:
+        yield "unknown"
+    else:
+        yield "no difference"
+    for difference in comparison.differences[:STEPS]:
+        yield from _difference(difference)
+    if len(comparison.differences) > STEPS:
+        yield "--json has the other differences"
+    if comparison.not_compared:
+        yield f"not compared: {first(comparison.not_compared, 1)}"
+    if comparison.last_error:
+        yield f"last error: {comparison.last_error}"
+
+
+def _difference(difference: StepDifference) -> Iterator[str]:
+    """Yield the changed lines of a diff. The summary names an action, which could be taken for advice."""
+    signed = [line for line in difference.diff.splitlines() if line.startswith(("-", "+"))]
+    lines = [line for line in signed if not line.startswith(("--- ", "+++ "))]
+    if not lines:
+        yield f"{difference.step} ({difference.summary})"
+        return
+    yield difference.step
+    yield from (f"  {line}" for line in lines[:DIFF_LINES])
+    if rest := lines[DIFF_LINES:]:
+        yield f"  and {plural(len(rest), 'further line')}"
+
+
+def _shortened(text: str) -> str:
+    line = text.partition("\n")[0]
+    return line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…"
