@@ -72,7 +72,7 @@ def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -
     for app in [name for name in part.members if name in named and name in declared][:COMPARED]:
         yield Area.APPS, app
     has_root_cause = any(map(_is_root_cause, diagnosis.roots))
-    areas = [Area.DOCKER if area is Area.HOST else area]
+    areas: list[Area] = [Area.DOCKER if area is Area.HOST else area]
     if not has_root_cause:
         areas += NEEDS_IN_PLACE[area]
     for other in areas:

@@ -472,6 +472,16 @@ def test_only_what_got_worse_makes_a_site_unhealthy(monkeypatch, before, after, 
     assert lines == ("slaves is worse than before: 2 of 3",) * is_worse
 
 
+def test_a_part_that_was_not_seen_is_worse_only_if_it_fails(monkeypatch):
+    parts = [PartStatus("MySQL", Severity.UNKNOWN, "no password", {}, is_seen=False)]
+    monkeypatch.setattr(ClusterStatus, "ask", lambda site: ClusterStatus("a", tuple(parts)))
+    monkeypatch.setattr(health, "SETTLING", 0)
+    before = health.states(None)
+    assert not health.worsened(None, before, may_reduce=False)
+    parts[0] = PartStatus("MySQL", Severity.PROBLEM, "no task runs", {})
+    assert health.worsened(None, before, may_reduce=False) == ("MySQL is worse than before: no task runs",)
+
+
 def test_a_further_member_that_is_down_makes_a_site_unhealthy(monkeypatch):
     members = {"node1": "active", "node2": "active", "node3": "inactive"}
     status = ClusterStatus("a", (PartStatus("slaves", Severity.WARNING, "", members),))

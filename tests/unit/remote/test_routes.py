@@ -146,7 +146,8 @@ def test_site_brings_its_routes_along(
     site = behind(fleet, port=closed)
     routes.forget()
     ask(site)
-    assert (fleet["node1"].connections, direct) == (1, [])
+    logins = 2 if ask == ClusterStatus.ask else 1  # it also reads the host
+    assert (fleet["node1"].connections, direct) == (logins, [])
 
 
 def test_clients_keep_their_route_when_another_site_has_the_same_address(fleet: Fleet, direct: list[Any]) -> None:

@@ -1,0 +1,80 @@
+"""The parts that are not well are compared with their parameters, by the steps of the chapters."""
+
+from pathlib import Path
+
+import pytest
+from model_cluster import ModelCluster
+from model_host import ModelHost
+
+from runbook.causes import Area
+from runbook.causes.diagnosis import Diagnosis
+from runbook.facts import Unknown
+from runbook.findings import Finding, Severity
+from runbook.services.overview import changed
+from runbook.services.overview.changed import Comparison, StepDifference, compare_unwell
+from runbook.services.overview.changed_text import comparison_lines
+from runbook.services.overview.comparison import compared_sections
+from runbook.services.overview.parts import PartStatus
+from runbook.site import Site
+
+HOSTS = "".join(f"- {{name: node{n}, address: 127.0.0.{n}, roles: [zookeeper]}}\n" for n in (1, 2, 3))
+SITE = Site.parse(f"name: x\nhosts:\n{HOSTS}", Path("x.yml"))
+UNWELL = PartStatus("ZooKeeper", Severity.WARNING, "", {"node1": "leader", "node2": "no answer", "node3": "follower"})
+
+
+@pytest.fixture(autouse=True)
+def only_the_ids(monkeypatch):
+    """The other sections also ask the members."""
+
+    def sections(*arguments):
+        return [section for section in compared_sections(*arguments) if section.number == "2.2.1"]
+
+    monkeypatch.setattr(changed, "compared_sections", sections)
+    monkeypatch.setattr(changed, "_last_error", lambda cluster, area, host: "")
+
+
+def member(myid):
+    return ModelHost().write(f"{SITE.zookeeper.data_dir}/myid", f"{myid}\n")
+
+
+def compared(second, part=UNWELL, **diagnosis):
+    with ModelCluster(SITE, {"node1": member(1), "node2": second, "node3": member(3)}) as cluster:
+        return {item.subject: item for item in compare_unwell(cluster, [part], Diagnosis(**diagnosis))}
+
+
+def test_without_a_cause_all_members_are_compared_and_the_ill_one_comes_first():
+    comparisons = compared(ModelHost().mkdir(SITE.zookeeper.data_dir))
+    assert list(comparisons) == ["node2", "node1", "node3"]
+    (difference,) = comparisons["node2"].differences
+    assert difference.step.endswith("/myid")
+    assert "+2" in difference.diff
+    assert comparisons["node1"] == Comparison(Area.ZOOKEEPER, "node1")
+
+
+def test_a_root_cause_narrows_the_comparison():
+    stopped = Finding("node2", "stopped", "", "", id="daemon.stopped")
+    assert list(compared(member(2), roots={stopped: ()})) == ["node2"]
+
+
+def test_a_part_that_is_well_is_not_compared():
+    assert compared(member(9), PartStatus("ZooKeeper", Severity.OK, "", {})) == {}
+
+
+def test_what_could_not_be_read_is_not_called_equal():
+    lines = list(comparison_lines([compared(Unknown("stat hangs"))["node2"]]))
+    assert lines[1] == "  node2 (ZooKeeper): unknown"
+    assert "stat hangs" in lines[2]
+
+
+def test_a_difference_is_worded_as_a_guess_beside_the_last_error():
+    difference = StepDifference("file /etc/ip", "edit", "--- a\n+++ b\n@@ -1 +1 @@\n-old\n+new\n")
+    equal = [Comparison(Area.SLAVES, name) for name in ("node1", "node3")]
+    assert list(comparison_lines([*equal, Comparison(Area.SLAVES, "node2", [difference], [], "cannot bind")])) == [
+        "Compared with the parameters (- current, + desired). A difference may be the cause, or be unrelated:",
+        "  node2 (slaves): 1 difference",
+        "    file /etc/ip",
+        "      -old",
+        "      +new",
+        "    last error: cannot bind",
+        "  node1, node3 (slaves): no difference",
+    ]

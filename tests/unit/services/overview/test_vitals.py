@@ -1,0 +1,114 @@
+"""`ok` means that a service can do its job, and what `status` could not see changes no verdict."""
+
+from pathlib import Path
+
+import pytest
+from model_cluster import ModelCluster
+from model_docker import running_docker
+from model_system import with_system
+
+from runbook.errors import (
+    AuthenticationRefused,
+    EndpointTimeout,
+    HostUnreachable,
+    LoginRefused,
+    NotReady,
+    SecretError,
+    TunnelFailed,
+)
+from runbook.facts import Unknown
+from runbook.facts.disks import Disk, DiskSpace
+from runbook.findings import Severity
+from runbook.services.marathon.questions import listed_apps
+from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
+from runbook.services.overview.mysql_row import ask_mysql
+from runbook.services.overview.status import ClusterStatus, PartStatus
+from runbook.services.overview.vitals import Vitals
+from runbook.site import Site
+
+WELL = PartStatus("ZooKeeper", Severity.OK, "node1 leads", {})
+WITH_MYSQL = Site.parse(
+    """
+    name: x
+    hosts: [{name: node1, address: 192.0.2.1, roles: [zookeeper, mesos_master, mesos_slave, marathon, docker]}]
+    zookeeper: {allow_even: true}
+    mesos: {master: {allow_even: true}}
+    images:
+      mysql: {tag: 'mysql:5.7', file: m.tar, sha256: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa}
+    """,
+    Path("x.yml"),
+)
+
+
+def with_mysql(state=None, network="BRIDGE", started="2016-08-03T07:33:00Z"):
+    docker = {"image": "mysql", "network": network, "portMappings": [{"containerPort": 9104}, {"containerPort": 3306}]}
+    task = {"id": "mysql.1", "version": "1", "startedAt": started, "ports": [8501, 8502]}
+    app = {"id": "/mysql", "instances": 1, "container": {"docker": docker}, "tasks": [task]}
+    return ModelCluster(WITH_MYSQL, answers={listed_apps: [app], server_state: state})
+
+
+@pytest.mark.parametrize(
+    ("state", "verdict", "words"),
+    [
+        (ServerState(max_connections=151), "ok", "0 of 151 connections"),
+        (ServerState((NotReady("Too many connections (1040)"),)), "problem", "no connection left"),
+        (ServerState(refuses_writes=True), "problem", "read-only"),
+        (ServerState(lock="locked"), "problem", "a lock"),
+        (ServerState((EndpointTimeout("no answer in time"),)), "unknown", "does not answer"),
+        (ServerState((LoginRefused("denied (1045)"),)), "unknown", "refuses the passwords"),
+        (ServerState(root_refusal=LoginRefused("denied (1045)")), "ok", "locks and read_only were not checked"),
+        (SecretError("MYSQL_PW is not set"), "ok", "no login was tried"),
+        (TunnelFailed("SSH is closed"), "ok", "no login was tried: SSH is closed"),
+    ],
+)
+def test_mysql_is_judged_by_a_login(state, verdict, words):
+    (row,) = ask_mysql(with_mysql(state))
+    assert words in row.summary
+    assert ClusterStatus("x", (WELL, row)).state == verdict
+
+
+def test_mysql_without_a_running_task_is_a_problem():
+    (row,) = ask_mysql(with_mysql(started=None))
+    assert (row.state, row.summary) == ("problem", "no task runs")
+
+
+@pytest.mark.parametrize(("network", "port"), [("BRIDGE", 8502), ("HOST", 3306)])
+def test_the_port_of_mysql_is_known_without_ssh(network, port):
+    assert published_port(with_mysql(network=network)) == port
+
+
+def machine(free=50):
+    host = with_system(running_docker())
+    host.given[Disk] = DiskSpace("/", "xfs", 100 << 30, (100 - free) << 30, free << 30, 10_000, 9_000)
+    return host
+
+
+def vitals_of(*hosts):
+    models = {f"node{number}": host for number, host in enumerate(hosts, 1)}
+    lines = [f"- {{name: {name}, address: 192.0.2.{name[4:]}, roles: [docker]}}" for name in models]
+    return Vitals.ask(ModelCluster(Site.parse("\n".join(["name: x", "hosts:", *lines]), Path("x.yml")), models))
+
+
+def test_a_fault_of_a_host_is_a_warning_although_all_services_answer():
+    read_only = machine().write("/proc/mounts", "/dev/sda1 / xfs ro 0 0\n")
+    parts = vitals_of(machine(), read_only).added_to([WELL])
+    assert ClusterStatus("x", parts).exit_status == 3
+    assert parts[-1].ill == {"node2": "troubled"}
+    assert "node2: a filesystem is mounted read-only" in parts[-1].summary
+
+
+def test_a_risk_is_left_to_the_daily_check():
+    assert ClusterStatus("x", vitals_of(machine(free=3)).added_to([WELL])).exit_status == 0
+
+
+@pytest.mark.parametrize("error", [AuthenticationRefused("wrong key"), HostUnreachable("no TCP connection")])
+def test_a_host_that_cannot_be_read_is_named_and_changes_no_verdict(error):
+    vitals = vitals_of(Unknown("", error))
+    assert ClusterStatus("x", vitals.added_to([WELL])).exit_status == 0
+    assert error.message in vitals.not_seen[0]
+
+
+def test_the_many_workers_of_a_large_cluster_are_named_as_not_seen():
+    vitals = vitals_of(*[machine()] * 17)
+    assert vitals.added_to([WELL]) == (WELL,)
+    assert vitals.not_seen == ["17 hosts that only run tasks; the daily check reads them"]
