@@ -89,7 +89,7 @@ class LargeFiles(SingleFact[Mapping[str, int]]):
     program = "du"
     script = """\
 least=$1; shift
-timeout 3 find -H "$@" -xdev -type f -size "+${least}k" -exec du -k0 -- {} ';'
+timeout 3 find -H "$@" -xdev -type f -size "+${least}k" ! -path '*[[:cntrl:]]*' -exec du -k -- {} ';'
 case $? in (0|124) exit 0;; (*) exit 1;; esac"""
     statuses = (0, 1)  # a directory may be missing, and files may be removed meanwhile
 
@@ -98,7 +98,7 @@ case $? in (0|124) exit 0;; (*) exit 1;; esac"""
         return [str(self.kilobytes), *self.directories]
 
     def read(self, fetched: Fetched) -> Mapping[str, int]:
-        rows = [row.split("\t", 1) for row in fetched.out.split("\0") if row]
+        rows = [row.split("\t", 1) for row in fetched.out.split("\n") if row]
         if not rows:  # the search may have been cut short, so this proves nothing
             raise ValueError("no file is listed")
         return {path: int(kilobytes) * 1024 for kilobytes, path in rows}

@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
+from local_host import LocalHost
 from model_cluster import ModelCluster
 from model_docker import running_docker, silenced
 from model_host import ModelHost
@@ -147,6 +148,15 @@ def test_any_other_large_file_is_only_named() -> None:
     finding = found(disks.room, host)["host.disk-full"]
     assert finding.evidence.endswith(" in /opt/mysql/ibdata1")
     assert finding.command.startswith("du ")
+
+
+def test_large_files_are_read_from_a_real_directory(tmp_path: Path) -> None:
+    disk = tmp_path / "disk"
+    disk.mkdir()
+    for name, length in {"a b": 50_000, "c": 50_000, "small": 10, "two\nlines": 50_000}.items():
+        (disk / name).write_bytes(b"x" * length)
+    files = LocalHost("dash", tmp_path / "state").facts().need(LargeFiles(20, (f"{disk}/missing", str(disk))))
+    assert set(files) == {f"{disk}/a b", f"{disk}/c"}
 
 
 def test_only_a_full_disk_is_searched() -> None:

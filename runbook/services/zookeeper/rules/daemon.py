@@ -171,7 +171,7 @@ class ZooKeeperDaemon(HostDaemon):
         zookeeper, report = self.site.zookeeper, self.report
         paths = {"data": report.data, "txns": report.txns, "conf": zookeeper.conf_dir, "logs": zookeeper.log_dir}
         known = {**paths, "home": zookeeper.home, "stores": report.stores, "myid": report.host.myid}
-        known["directories"] = list(dict.fromkeys([report.data, report.txns]))
+        known["directories"] = tuple(dict.fromkeys([report.data, report.txns]))
         return super().finding(cause, evidence, **{**known, **values})
 
     @property
