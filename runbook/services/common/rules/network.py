@@ -73,7 +73,7 @@ class _Link:
                 yield from ((host, rule, _exception(chain, packet)) for rule in table.value.blocking(chain, packet))
 
 
-@daemon_rule("firewall", *CAUSES)
+@daemon_rule("firewall between hosts", *CAUSES)
 def reachable(daemon: HostDaemon) -> Iterator[Finding]:
     """Yield why the hosts that need a daemon cannot connect to the port of its clients."""
     if daemon.ports:
