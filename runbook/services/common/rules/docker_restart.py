@@ -30,7 +30,7 @@ def with_restart(cluster: ClusterReading, host: HostFacts, finding: Finding, end
         return finding
     return replace(
         finding,
-        evidence=f"Docker started within {distance:.0f} s of that end: {finding.evidence}",
+        evidence=f"{finding.evidence}; Docker started within {distance:.0f} s of that",
         hint=f"probably the restart of Docker on {host.name} killed it, and Marathon replaces it. If nobody restarted "
         "Docker, read its log",
     )
