@@ -66,14 +66,6 @@ class MySqlContainer:
             details=details,
         )
 
-    def port_for(self, inside: int) -> int:
-        """Return the host's port for a port in the container; without a mapping of it, the first port, or the same."""
-        if self.details and (
-            bound := (self.details.inspected["HostConfig"].get("PortBindings") or {}).get(f"{inside}/tcp")
-        ):
-            return next((port for port in self.ports if str(port) == bound[0]["HostPort"]), inside)
-        return next(iter(self.ports), inside)
-
     @property
     def short(self) -> str:
         """The id as `docker ps` prints it."""

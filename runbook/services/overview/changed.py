@@ -5,6 +5,7 @@ That covers troubles for which there is no rule. A difference is only a guess at
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,7 +16,7 @@ from runbook.causes.catalogue import causes_of
 from runbook.causes.diagnosis import Diagnosis
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
-from runbook.findings import Finding
+from runbook.findings import NO_ACCESS_ID, Finding, Severity
 from runbook.remote.diff import masked_diff
 from runbook.remote.modes import DIFFERING, Status
 from runbook.secrets import mask
@@ -33,6 +34,7 @@ from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 COMPARED = 5
 """The most hosts of one area that are compared, and the most apps."""
 
+_ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=info")
 _DAEMONS: Mapping[Area, type[HostDaemon]] = {
     kind.area: kind for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
 }
@@ -60,6 +62,8 @@ class Comparison:
 
 def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnosis: Diagnosis) -> list[Comparison]:
     """Compare the suspects among the unwell parts with the parameters. Changes nothing, and raises nothing."""
+    if {finding.id for finding in diagnosis.roots} == {NO_ACCESS_ID}:
+        parts = [part for part in parts if part.state is not Severity.UNKNOWN]  # nothing shows that these are unwell
     suspects = (suspect for part in parts if part.is_unwell for suspect in _suspects(cluster, part, diagnosis))
     return run_concurrently(partial(_compared, cluster), dict.fromkeys(suspects))
 
@@ -121,7 +125,9 @@ def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
         for result in section.compare():
             summary = result.summary.partition("\n")[0]
             if result.status in DIFFERING:
-                comparison.differences.append(StepDifference(result.step, summary, result.diff))
+                difference = StepDifference(result.step, summary, result.diff)
+                if all(other.step != result.step for other in comparison.differences):  # sections share some steps
+                    comparison.differences.append(difference)
             elif result.status is not Status.OK:
                 comparison.not_compared.append(f"{result.step}: {summary}")
 
@@ -132,7 +138,7 @@ def _last_error(cluster: ClusterReading, area: Area, host: str) -> str:
         return ""
     daemon = _DAEMONS[area](cluster, cluster.host(host))
     lines = daemon.complaints if isinstance(daemon, ZooKeeperDaemon) else recent_lines(daemon)
-    errors = errors_among(lines)
+    errors = [line for line in errors_among(lines) if not _ROUTINE.search(line)]
     return mask(errors[-1].strip()) if errors else ""
 
 

@@ -1,59 +1,30 @@
-"""Whether services that answer can also do their job: the few rules that `status` always runs.
+"""Whether services that answer can also do their job: what `status` learns from the hosts.
 
-A rule belongs here if it is cheap, writes nothing, and sees a present fault that no service reports, such as a full
-disk. docs/reference/status.md lists what that covers.
+Each host gets a glance, and a suspect one the vital rules. docs/reference/status.md lists what that covers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
+from itertools import compress
 
 from runbook.causes import ClusterReading
 from runbook.causes.areas import only_runs_tasks
-from runbook.causes.diagnosis import WORKERS_EXAMINED, Diagnosis, run_rules
-from runbook.causes.rule import Rule
+from runbook.causes.diagnosis import WORKERS_EXAMINED
+from runbook.concurrency import run_concurrently
+from runbook.errors import RunbookError
+from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
-from runbook.services.common.rules import limits, starting
-from runbook.services.common.rules.daemon import DockerDaemon
-from runbook.services.docker.rules import daemon as docker
-from runbook.services.docker.rules import network as docker_network
-from runbook.services.docker.rules import storage as docker_storage
-from runbook.services.marathon.rules import containers as tasks
-from runbook.services.mesos.rules import settings as mesos
-from runbook.services.mesos.rules.daemons import SlaveDaemon
-from runbook.services.mysql.rules import server as mysql
-from runbook.services.overview.parts import PartStatus
-from runbook.services.overview.rules import access, disks, kernel, network
-from runbook.services.registry.rules import clients as registry_clients
-from runbook.services.registry.rules import server as registry
-from runbook.services.registry_web.rules import web_ui
-from runbook.services.zookeeper.rules import data as zookeeper_data
-from runbook.services.zookeeper.rules import load as zookeeper_load
+from runbook.secrets import mask
+from runbook.services.overview.glance import is_suspect
+from runbook.services.overview.parts import NAMED, PartStatus
+from runbook.services.overview.rules.directories import mysql_directory
 from runbook.site import Site
-from runbook.site.as_found import TRUST, found_on
 from runbook.wording import first, plural
 
 HOSTS = "hosts"
-
-VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
-    "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit),
-    "masters": (mesos.of_master,),
-    "slaves": (limits.suspended(SlaveDaemon), mesos.of_slave),
-    "apps": (tasks.of_tasks, tasks.suspended),
-    "registry": (registry.writes, registry_clients.trust, registry_clients.way, web_ui.lists),
-    "MySQL": (mysql.data,),
-    HOSTS: (
-        *(access.answers, disks.known_disks, disks.room, disks.writable, disks.mounted),
-        *(kernel.memory, kernel.limits, kernel.forwarding, network.routes),
-        *(starting.down(DockerDaemon), docker.answers),
-        *(docker_network.chains, docker_network.bridge, docker_storage.pool),
-    ),
-}
-"""By the row of `status` that a finding makes unwell."""
-
-_MAY_BE_OVER = {cause.id for cause in registry.OF_STORAGE}
-"""The registry's log shows a failed push until one succeeds, which may be weeks after the repair."""
 
 
 @dataclass(frozen=True)
@@ -66,17 +37,24 @@ class Vitals:
 
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
-        """Run the vital rules. Raises nothing."""
+        """Read the hosts. Raises nothing."""
         names = _hosts_to_read(cluster.site)
-        whole = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
-        faults = {}
-        if any(_faults(cluster.site, whole)):  # the reading has all answers by now, so that this asks nothing
-            for part, rules in VITAL_RULES.items():
-                faults[part] = list(_faults(cluster.site, run_rules(cluster, rules, names)))
-        not_seen = [finding.summary for finding in whole if _is_gap(finding)]
-        if whole.skipped:
-            not_seen.append(f"{plural(len(whole.skipped), 'host')} that only run tasks; the daily check reads them")
-        return cls(faults, [name for name in names if name not in whole.without_login], not_seen)
+        suspicions = run_concurrently(partial(is_suspect, cluster), names)
+        failures = {name: failure for name in names if (failure := _failed_login(cluster, name))}
+        suspects = [name for name in compress(names, suspicions) if name not in failures]
+        not_seen = []
+        if failures:
+            reason = next(iter(failures.values()))
+            not_seen.append(f"disks, kernel and Docker of {first(list(failures), NAMED)}: {reason}")
+        if unread := len(cluster.site.hosts) - len(names):
+            not_seen.append(f"{plural(unread, 'host')} that only run tasks; the daily check reads them")
+        faults: Mapping[str, Sequence[Finding]] = {}
+        if suspects:
+            from runbook.services.overview.vital_rules import examine  # its imports take as long as a healthy `status`
+
+            faults, gaps = examine(cluster, suspects)
+            not_seen += [gap.summary for gap in gaps]
+        return cls(faults, [name for name in names if name not in failures], not_seen)
 
     def added_to(self, parts: Sequence[PartStatus]) -> tuple[PartStatus, ...]:
         """Return the rows of the services with their faults, and one for the hosts if any was read."""
@@ -94,24 +72,17 @@ class Vitals:
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
 
 
+def _failed_login(cluster: ClusterReading, name: str) -> str:
+    """Return why a host cannot be read; empty if it can."""
+    try:
+        cluster.host(name).need(Uname())
+    except RunbookError as error:
+        return mask(error.message)
+    return ""
+
+
 def _hosts_to_read(site: Site) -> list[str]:
     """Return all hosts of a small cluster, and of a large one those on which others depend."""
     if sum(map(only_runs_tasks, site.hosts)) <= WORKERS_EXAMINED:
         return [host.name for host in site.hosts]
-    return [host.name for host in site.hosts if not only_runs_tasks(host) or host.name == site.mysql.host]
-
-
-def _is_gap(finding: Finding) -> bool:
-    """A host that is silent over SSH may serve all the same. If it does not, the rows of its services show that."""
-    return finding.severity is Severity.UNKNOWN or finding.id == access.UNREACHABLE.id
-
-
-def _faults(site: Site, diagnosis: Diagnosis) -> Iterator[Finding]:
-    for finding in diagnosis:
-        if finding.severity is not Severity.PROBLEM or finding in diagnosis.risks:
-            continue
-        if _is_gap(finding) or finding.id in _MAY_BE_OVER:
-            continue
-        if finding.id == registry_clients.UNTRUSTED.id and TRUST in found_on(site, finding.subject):
-            continue  # it was adopted like that
-        yield finding
+    return [host.name for host in site.hosts if not only_runs_tasks(host) or mysql_directory(site, host.name)]

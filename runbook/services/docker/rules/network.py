@@ -61,6 +61,12 @@ def chains(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     settings = _settings(host)
     if settings is None or settings.get("--iptables", "").lower() == "false":
         return
+    if lacking := lost_chains(host):
+        yield CHAINS_GONE.finding(host.name, f"no rule in {' or in '.join(lacking)} leads to the chain DOCKER")
+
+
+def lost_chains(host: HostFacts) -> list[str]:
+    """Return the chains in which no rule leads to Docker's own. Raises FactUnknown."""
     lacking = []
     for name, fact, chain in (("nat", NatRules(), "PREROUTING"), ("filter", FilterRules(), "FORWARD")):
         table = host.value(fact)
@@ -68,8 +74,7 @@ def chains(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
             rule.chain == chain and rule.target in ("DOCKER", "DOCKER-FORWARD") for rule in table.rules
         ):
             lacking.append(f"{chain} of the table {name}")
-    if lacking:
-        yield CHAINS_GONE.finding(host.name, f"no rule in {' or in '.join(lacking)} leads to the chain DOCKER")
+    return lacking
 
 
 @host_rule(Area.DOCKER, "bridge", BRIDGE_DOWN, BRIDGE_GONE)
@@ -79,7 +84,11 @@ def bridge(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     settings = _settings(host)
     if settings is None:
         return
-    name = settings.get("--bridge") or "docker0"
+    yield from bridge_faults(host, settings.get("--bridge") or "docker0")
+
+
+def bridge_faults(host: HostFacts, name: str) -> Iterator[Finding]:
+    """Yield a finding if the bridge with this name is gone or down. Raises FactUnknown."""
     if name not in dict(host.need(Interfaces())):
         yield BRIDGE_GONE.finding(host.name, f"`ip addr` shows no address of {name}")
     elif (flags := text_of(host, f"/sys/class/net/{name}/flags")) and not int(flags, 16) & _IS_UP:

@@ -82,7 +82,7 @@ def orphans(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 @host_rule(Area.APPS, "containers of tasks", NO_CONTAINER, PAUSED)
 def of_tasks(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     """Find the running Docker tasks of a host whose container is gone or paused."""
-    tasks = [task for app, task in _tasks(cluster, host) if _is_docker(task.definition or app)]
+    tasks = docker_tasks(cluster, host)
     if not tasks:
         return
     containers = dict(_containers(host))
@@ -107,6 +107,11 @@ def suspended(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
         if pids := by_task.get(task.id):
             evidence = f"{host.name}: process {pids[0]} of {task.id} has the state T"
             yield SUSPENDED.finding(task.app, evidence, host=host.name, pids=pids)
+
+
+def docker_tasks(cluster: ClusterReading, host: HostFacts) -> list[MarathonTask]:
+    """Return the running tasks of a host that should have a container. Raises ServiceError."""
+    return [task for app, task in _tasks(cluster, host) if _is_docker(task.definition or app)]
 
 
 def _tasks(cluster: ClusterReading, host: HostFacts) -> list[tuple[MarathonApp, MarathonTask]]:

@@ -14,6 +14,7 @@ from runbook.facts.files import text_of
 from runbook.services.common.daemon.containers import is_system_path
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
 from runbook.services.mesos.flags import MASTER, SLAVE, directories
+from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.config import ZooCfg, zoo_cfg_path
 from runbook.site import Site
 
@@ -53,6 +54,8 @@ def written_directories(site: Site, host: HostFacts) -> dict[str, Content]:
     if "docker" in roles:
         paths |= dict.fromkeys(_or_else(lambda: _mounted(host), []), MOUNTED)
         paths |= dict.fromkeys(_or_else(lambda: _docker_root(host), ["/var/lib/docker"]), DOCKER)
+    if volume := mysql_directory(site, host.name):
+        paths.setdefault(volume, MOUNTED)
     if "registry" in roles:
         paths[site.registry.data_dir] = REGISTRY
     if "zookeeper" in roles:
@@ -63,6 +66,13 @@ def written_directories(site: Site, host: HostFacts) -> dict[str, Content]:
     if "mesos_slave" in roles:
         paths |= _of_mesos(site, host, SLAVE, SANDBOXES)
     return paths
+
+
+def mysql_directory(site: Site, name: str) -> str | None:
+    """Return the directory of MySQL's data, if the parameters put it on the host with this name."""
+    if site.mysql.image not in site.images or "mesos_slave" not in site.host(name).roles:
+        return None
+    return site.mysql.volume if data_host(site).name == name else None
 
 
 def _or_else(read: Callable[[], Iterable[str]], expected: list[str]) -> list[str]:

@@ -112,6 +112,15 @@ def _file_of(setting: str) -> str:
     return f"/proc/sys/{setting.replace('.', '/')}"
 
 
+FILES = (
+    "/proc/meminfo",
+    "/proc/net/dev",
+    *(counted for counted, *_ in _TABLES.values()),
+    *map(_file_of, (*_TABLES, "vm.overcommit_memory", "net.ipv4.ip_local_port_range", "net.ipv4.ip_forward")),
+)
+"""What the rules for memory, limits and forwarding read."""
+
+
 def _setting(host: HostFacts, name: str) -> list[int]:
     """Return the numbers of a setting; none if this kernel lacks it."""
     return [int(word) for word in (text_of(host, _file_of(name)) or "").split()]

@@ -1,0 +1,189 @@
+"""One cheap reading of a host, and the signs in it that make the host worth examining.
+
+A sign is no verdict: the vital rules judge. So a false sign only costs time, and a missed one hides a fault.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import TypeVar
+
+from runbook.causes import ClusterReading, Kind
+from runbook.errors import RunbookError
+from runbook.facts import Fact, FactAnswer, HostFacts, Unknown
+from runbook.facts.containers import RunningContainers
+from runbook.facts.disks import Disk
+from runbook.facts.docker import SETTINGS, DockerInfo
+from runbook.facts.fact import AnyFact
+from runbook.facts.files import FileText, PathStatus, text_of
+from runbook.facts.firewall import FilterRules, NatRules
+from runbook.facts.names import Interfaces
+from runbook.facts.processes import CommandLines, Processes
+from runbook.facts.replies import HttpReply
+from runbook.facts.system import Uname
+from runbook.findings import Finding
+from runbook.services.common.machines import is_numeric
+from runbook.services.docker.rules.network import bridge_faults, lost_chains
+from runbook.services.docker.rules.storage import pool
+from runbook.services.marathon.rules.containers import docker_tasks
+from runbook.services.overview.rules import disks, kernel, network
+from runbook.services.overview.rules.directories import mysql_directory
+from runbook.services.zookeeper.config import ZooCfg, zoo_cfg_path
+from runbook.services.zookeeper.questions import ensemble
+from runbook.site import Site
+from runbook.steps.containers import TASK_PREFIX
+
+T = TypeVar("T")
+
+CHEAP_RULES = (
+    *(disks.known_disks, disks.room, disks.writable, disks.mounted),
+    *(kernel.memory, kernel.limits, kernel.forwarding, network.routes, pool),
+)
+"""They need only this reading, so each is its own sign."""
+
+_BRIDGE = "docker0"
+_FILES = (
+    *kernel.FILES,
+    *("/proc/mounts", "/etc/fstab", "/proc/net/route", "/sys/class/net/lo/flags", f"/sys/class/net/{_BRIDGE}/flags"),
+    SETTINGS,
+)
+
+
+class _CheapFacts(HostFacts):
+    """Some facts of a host, and its disks. All others are unknown, and the parameters stand in for them."""
+
+    def __init__(self, host: HostFacts, facts: Iterable[AnyFact]) -> None:
+        super().__init__(host._fetch, host.name)
+        self._host = host
+        self._facts = list(facts)
+        host.load(self._facts)
+
+    def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
+        return self._host[fact] if self._has(fact) else Unknown("not read")
+
+    def load(self, facts: Iterable[AnyFact]) -> None:
+        self._host.load(filter(self._has, facts))
+
+    def _has(self, fact: AnyFact) -> bool:
+        return isinstance(fact, Disk) or fact in self._facts
+
+
+def is_suspect(cluster: ClusterReading, name: str) -> bool:
+    """Return whether a host shows a sign of a fault, or leaves a question open. Raises nothing."""
+    try:
+        return any(signs(cluster, name))
+    except (RunbookError, LookupError, ValueError):  # the rules report what is unknown or malformed
+        return True
+
+
+def signs(cluster: ClusterReading, name: str) -> Iterator[str]:
+    """Read a host, and yield a description of each sign. Raises RunbookError if something is unknown."""
+    site = cluster.site.on(name)
+    roles = site.host(name).roles
+    host = _CheapFacts(cluster.host(name), _facts(site, name))
+    yield from _of_rules(cluster, host)
+    yield from _of_processes(site, host)
+    yield from _of_directories(site, host)
+    for request in _requests(site, name):
+        reply = host.need(request)
+        if not reply.answered or " 50" in reply.line:
+            yield f"port {request.port}: {reply}"
+    if "docker" in roles:
+        yield from _of_docker(cluster, host)
+        yield from _of_trust(site, host)
+    if "zookeeper" in roles:
+        yield from _of_zookeeper(cluster, host)
+
+
+def _facts(site: Site, name: str) -> Iterator[AnyFact]:
+    yield from (Uname(), Processes(), CommandLines(), DockerInfo(), Disk("/"))
+    yield from map(FileText, (*_FILES, zoo_cfg_path(site), _authority(site)))
+    yield from map(PathStatus, _directories(site, name))
+    yield from _requests(site, name)
+    if "docker" in site.host(name).roles:
+        yield from (RunningContainers(), FilterRules(), NatRules(), Interfaces())
+
+
+def _requests(site: Site, name: str) -> Iterator[HttpReply]:
+    host = site.host(name)
+    if "docker" in host.roles:
+        for registry in site.having("registry"):
+            yield HttpReply(registry.address, site.registry.port, "/v2/")
+    if "registry_web" in host.roles:
+        yield HttpReply(host.address, site.registry_web.port)
+
+
+def _directories(site: Site, name: str) -> Iterator[str]:
+    roles = site.host(name).roles
+    if "registry" in roles:
+        yield site.registry.data_dir
+    if "zookeeper" in roles:
+        yield f"{site.zookeeper.data_dir}/version-2"
+    if volume := mysql_directory(site, name):
+        yield volume
+
+
+def _authority(site: Site) -> str:
+    return f"/etc/docker/certs.d/{site.registry_address}/ca.crt"
+
+
+def _of_rules(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+    for rule in CHEAP_RULES:
+        risks = {cause.id for cause in rule.causes if cause.kind is Kind.RISK}
+        for item in rule.function(cluster, host):
+            if isinstance(item, Finding) and item.id not in risks:
+                yield item.cause
+
+
+def _of_processes(site: Site, host: HostFacts) -> Iterator[str]:
+    own = site.host(host.name)
+    if any(process.state == "T" for process in host.need(Processes()).processes.values()):
+        yield "a process is suspended"
+    commands = host.need(CommandLines())
+    if commands.matching(rf"^--quorum=(?!{site.quorum}$)"):
+        yield "another quorum"
+    if is_numeric(own.address) and commands.matching(rf"^--ip=(?!{re.escape(own.address)}$)"):
+        yield "another address"
+    if {"mesos_slave", "docker"} <= set(own.roles) and not commands.matching("^--containerizers=.*docker"):
+        yield "no containerizer for Docker"
+
+
+def _of_directories(site: Site, host: HostFacts) -> Iterator[str]:
+    for path in _directories(site, host.name):
+        directory = host.value(PathStatus(path))
+        if directory is None or directory.mode & 0o700 != 0o700:
+            yield f"{path} is missing, or closed to its owner"
+        elif path == site.mysql.volume and directory.uid == 0:
+            yield f"{path} belongs to root"
+
+
+def _of_docker(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+    containers = host.need(RunningContainers())
+    if any("Paused" in container.status for container in containers):
+        yield "a container is paused"
+    if sum(container.name.startswith(TASK_PREFIX) for container in containers) < len(docker_tasks(cluster, host)):
+        yield "fewer containers than tasks"
+    yield from lost_chains(host)
+    yield from (finding.cause for finding in bridge_faults(host, _BRIDGE))
+
+
+def _of_trust(site: Site, host: HostFacts) -> Iterator[str]:
+    address = site.registry_address
+    if address is None or text_of(host, _authority(site)):
+        return
+    reported = host.need(DockerInfo()).insecure_registries
+    if reported is None:  # before Docker 1.12
+        is_named = address in (text_of(host, SETTINGS) or "")
+        is_named |= bool(host.need(CommandLines()).matching(f"{re.escape(address)}$"))
+    else:
+        is_named = address in reported
+    if not is_named:
+        yield "Docker's settings do not name the registry"
+
+
+def _of_zookeeper(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
+    settings = ZooCfg(text_of(host, zoo_cfg_path(cluster.site.on(host.name))) or "").values
+    stats = ensemble(cluster)[host.name].stats
+    if stats and 0 < int(settings.get("maxClientCnxns", 60)) <= stats.connections:
+        yield "as many connections as one client may have"

@@ -1,0 +1,74 @@
+"""The rules that can make a row of `status` unwell although its service answers.
+
+A rule belongs here if it sees a present fault that no service reports, and `glance.py` has a sign of that fault.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from runbook.causes import ClusterReading
+from runbook.causes.diagnosis import Diagnosis, run_rules
+from runbook.causes.rule import Rule
+from runbook.findings import Finding, Severity
+from runbook.services.common.rules import limits, starting
+from runbook.services.common.rules.daemon import DockerDaemon
+from runbook.services.docker.rules import daemon as docker
+from runbook.services.docker.rules import network as docker_network
+from runbook.services.docker.rules import storage as docker_storage
+from runbook.services.marathon.rules import containers as tasks
+from runbook.services.mesos.rules import settings as mesos
+from runbook.services.mesos.rules.daemons import SlaveDaemon
+from runbook.services.mysql.rules import server as mysql
+from runbook.services.overview.rules import access, disks, kernel, network
+from runbook.services.registry.rules import clients as registry_clients
+from runbook.services.registry.rules import server as registry
+from runbook.services.registry_web.rules import web_ui
+from runbook.services.zookeeper.rules import data as zookeeper_data
+from runbook.services.zookeeper.rules import load as zookeeper_load
+from runbook.site import Site
+from runbook.site.as_found import TRUST, found_on
+
+VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
+    "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit),
+    "masters": (mesos.of_master,),
+    "slaves": (limits.suspended(SlaveDaemon), mesos.of_slave),
+    "apps": (tasks.of_tasks, tasks.suspended),
+    "registry": (registry.writes, registry_clients.trust, registry_clients.way, web_ui.lists),
+    "MySQL": (mysql.data,),
+    "hosts": (
+        *(access.answers, disks.known_disks, disks.room, disks.writable, disks.mounted),
+        *(kernel.memory, kernel.limits, kernel.forwarding, network.routes),
+        *(starting.down(DockerDaemon), docker.answers),
+        *(docker_network.chains, docker_network.bridge, docker_storage.pool),
+    ),
+}
+"""By the row of `status` that a finding makes unwell."""
+
+_MAY_BE_OVER = {cause.id for cause in registry.OF_STORAGE}
+"""The registry's log shows a failed push until one succeeds, which may be weeks after the repair."""
+
+
+def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, list[Finding]], list[Finding]]:
+    """Run the vital rules on some hosts. Return the faults by row, and what could not be examined. Raises nothing."""
+    whole = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
+    faults = {}
+    for part, rules in VITAL_RULES.items():  # the reading has all answers by now, so that this asks nothing
+        faults[part] = list(_faults(cluster.site, run_rules(cluster, rules, names)))
+    return faults, list(filter(_is_gap, whole))
+
+
+def _is_gap(finding: Finding) -> bool:
+    """A host that is silent over SSH may serve all the same. If it does not, the rows of its services show that."""
+    return finding.severity is Severity.UNKNOWN or finding.id == access.UNREACHABLE.id
+
+
+def _faults(site: Site, diagnosis: Diagnosis) -> Iterator[Finding]:
+    for finding in diagnosis:
+        if finding.severity is not Severity.PROBLEM or finding in diagnosis.risks:
+            continue
+        if _is_gap(finding) or finding.id in _MAY_BE_OVER:
+            continue
+        if finding.id == registry_clients.UNTRUSTED.id and TRUST in found_on(site, finding.subject):
+            continue  # it was adopted like that
+        yield finding
