@@ -36,7 +36,7 @@ UNHEALTHY = _of_tasks(
     "unhealthy",
     "a task is unhealthy",
     "compare the health check of {app} with the task's output; if it starts slowly, raise gracePeriodSeconds",
-    "nicgrayson/terraform-provider-marathon#34",
+    "'Health Checks' of Marathon's documentation",
 )
 HEALTH_UNKNOWN = _of_tasks(
     "health-unknown",
@@ -55,7 +55,7 @@ STAGING = _of_tasks(
     "staging",
     "a task is still starting",
     "check whether {host} is still pulling its image; load it in advance (chapter 5)",
-    "d2iq-archive/marathon#456",
+    "d2iq-archive/marathon#698",
     Kind.SYMPTOM,
 )
 QUEUED = _of_tasks(

@@ -138,7 +138,7 @@ OF_MARATHON = (
         "the package mesos on this host is older than this version of Marathon requires",
         hint="upgrade Mesos first, or set marathon.version to an earlier one",
         on_host=LOG,
-        source="Marathon 1.8.222, Main.scala",
+        source="Marathon 1.8.222, LibMesos.scala",
         pattern=re.compile(r"libmesos version .* is incompatible with minimum required"),
     ),
     KnownCause(

@@ -24,7 +24,7 @@ STRANDED = KnownCause(
     "app.tasks-stranded",
     "Marathon counts tasks that may be dead",
     hint="start that slave if its host runs; otherwise these apps lack instances until the tasks are replaced",
-    source="recorded from Mesos 0.28.0",
+    source="recorded from Mesos 0.28.0: leader-host-lost.log",
     kind=Kind.EFFECT,
 )
 

@@ -54,7 +54,7 @@ IMAGE_MISSING = _revealed(
     "the image is not in the registry",
     rf"{_PULL}.*(?:not found|manifest unknown|does not exist)",
     "push the image {image}, or correct its name in {app}",
-    "d2iq-archive/marathon#2602",
+    "mesosphere-backup/multiverse#93",
     follows=Area.REGISTRY,
 )
 PULL_FAILS = _revealed(
@@ -82,7 +82,7 @@ REVEALED = (
         "the slave cannot read the images of Docker 26 and later",
         r"Unable to find 'ContainerConfig",
         "set docker.version to 25 or earlier, and apply chapter 5",
-        "Mesos, src/docker/docker.cpp; Docker, docs/deprecated.md",
+        "Mesos 0.28.0, src/docker/docker.cpp; Docker 26.0.0, docs/api/version-history.md",
     ),
     _revealed(
         "starts-too-slowly",
@@ -90,7 +90,7 @@ REVEALED = (
         r"because it did not register within|Failed to launch container: discarded",
         "run `docker pull {image}` on {host} in advance, or raise mesos.slave.executor_registration_timeout and apply "
         "chapter 3",
-        "d2iq-archive/marathon#456; Mesos, src/slave/slave.cpp",
+        "Mesos 0.28.0, src/slave/slave.cpp",
     ),
     _revealed(
         "fetch-fails",
@@ -104,14 +104,14 @@ REVEALED = (
         "the user of the task does not exist on its host",
         r"Failed to get user information for|unable to find user|No such user",
         "create that user on {host}, or correct the user of {app}",
-        "Mesos, src/slave/containerizer/mesos/launch.cpp",
+        "stout, os/posix/chown.hpp; runc, libcontainer/user/user.go",
     ),
     _revealed(
         "health-check-kills",
         "Marathon ends tasks that fail their health check",
         r"killed since health check failed",
         "correct the health check of {app}; if the app starts slowly, raise gracePeriodSeconds",
-        "nicgrayson/terraform-provider-marathon#34",
+        "Marathon 1.1.1, TaskFailure.scala",
     ),
 )
 """The causes that a line reveals. Of several, the first counts."""
@@ -126,31 +126,31 @@ KILLED = _ended(
     "tasks are killed",
     "a restart of Docker and `docker kill` cause this too. Only if dmesg on {host} shows oom-killer, raise mem of "
     "{app}, which is {mem} MB",
-    "signal(7): 137 is 128 + KILL",
+    "bash(1): the exit status 137 is 128 + SIGKILL",
 )
 NO_COMMAND = _ended(
     "command-not-found",
     "the command of the app is missing or not executable",
     "correct the command of {app}, or provide that program in its image, in its sandbox or on {host}",
-    "sh(1), docker-run(1): exit statuses 126 and 127",
+    "bash(1), docker-run(1): exit statuses 126 and 127",
 )
 NO_EXECUTOR = _ended(
     "executor-ends",
     "tasks end without a reason in their status",
     "Mesos 0.28 gives the cause only in the slave's log on {host}; a Docker task needs the containerizer docker there",
-    "recorded from Mesos 0.28.0",
+    "Mesos 0.28.0, src/slave/slave.cpp",
 )
 LOST = _ended(
     "task-lost",
     "a task is lost with its slave",
     "start {host} and its slave, or wait until Marathon replaces the task",
-    "'Task States' of Mesos' documentation",
+    "Mesos 0.28.0, docs/high-availability-framework-guide.md",
 )
 FAILS = _ended(
     "tasks-fail",
     "tasks fail",
     "correct the command, settings or image of {app}; the board shows stderr in the task's sandbox",
-    "d2iq-archive/marathon#632",
+    "d2iq-archive/marathon#2790",
 )
 FAILURES = (*REVEALED, KILLED, NO_COMMAND, NO_EXECUTOR, LOST, FAILS)
 

@@ -18,12 +18,18 @@ def _waits(name: str, cause: str, hint: str, source: str = _MATCHER, kind: Kind 
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=kind)
 
 
-NO_SLAVE = _waits("no-slave", "no slave is registered", "start the slaves (chapter 3)")
+NO_SLAVE = _waits(
+    "no-slave",
+    "no slave is registered",
+    "start the slaves (chapter 3)",
+    source="the slaves in the state of the leading master",
+)
 NO_OFFER = _waits(
     "no-offer",
     "Marathon waits for an offer",
     "wait: Mesos may offer it to another framework first, and Marathon declines offers for 2 min at a time",
     kind=Kind.SYMPTOM,
+    source="Marathon 1.1.1, --decline_offer_duration",
 )
 UNDECIDED = _waits(
     "fit-unknown",
@@ -36,6 +42,7 @@ _BY_SHORTAGE = {
         "slave-inactive",
         "the slave that it needs is not active",
         "start the slave, or find out why it is disconnected from the master",
+        source="the slaves in the state of the leading master",
     ),
     Shortage.FOREIGN_PORT: _waits(
         "port-not-offered",
@@ -47,12 +54,13 @@ _BY_SHORTAGE = {
         "port-in-use",
         "another task has its fixed port",
         "set hostPort of {app} to 0: a fixed port allows one instance per host",
+        source="Marathon 1.1.1, PortsMatcher.scala",
     ),
     Shortage.ROLES: _waits(
         "role-not-offered",
         "no resources are offered for its roles",
         "add a slave for the roles of {app}, or change its acceptedResourceRoles or Marathon's mesos_role",
-        "d2iq-archive/marathon#5234",
+        "d2iq-archive/marathon#3290",
     ),
     Shortage.MISREAD: _waits(
         "attribute-misread",

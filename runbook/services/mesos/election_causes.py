@@ -10,7 +10,7 @@ from runbook.findings import Finding, Severity
 
 
 def _symptom(name: str, cause: str, hint: str, severity: Severity = Severity.PROBLEM) -> KnownCause:
-    source = "recorded from Mesos 0.28.0: its znodes, and the timelines of failures"
+    source = "the answers of the masters, compared with their znodes"
     return KnownCause(f"master.{name}", cause, hint=hint, source=source, kind=Kind.SYMPTOM, severity=severity)
 
 

@@ -125,7 +125,7 @@ OF_MASTERS = (
         "the leader found no quorum of log replicas: masters are down, or have a wrong quorum or --ip",
         hint="start the other masters, and check that {host} reaches them",
         on_host=LOG,
-        source=f"{_RECORDED}: lone-master-timeline.log",
+        source="recorded from Mesos 0.28.0: KEY-LOG-LINES.log; mantl/mantl#1225",
         pattern=re.compile(r"Failed to perform fetch within"),
         kind=Kind.EFFECT,
     ),
@@ -153,7 +153,7 @@ OF_MASTERS = (
         hint="stop the master that was started by hand, but only while the others keep the quorum without it; do "
         "not remove LOCK or the log",
         on_host="pgrep -a mesos-master",
-        source="Mesos 1.11.0, src/log/replica.cpp; LevelDB",
+        source="Mesos 1.11.0, src/log/replica.cpp",
         pattern=re.compile(r"Failed to recover the log: .*LOCK"),
     ),
     KnownCause(

@@ -8,10 +8,7 @@ from runbook.causes import KnownCause
 from runbook.secrets import mask
 from runbook.services.registry import proxy
 
-SOURCE = (
-    "Docker 1.11 to 20.10 (registry/, distribution/); Go, crypto/tls and crypto/x509; distribution, "
-    "registry/api/errcode; original manual, 7.5.1"
-)
+SOURCE = "messages of dockerd 20.10.24; original manual, 7.5"
 _TRUST = "run section 7.2: it makes Docker on this host trust the registry"
 
 

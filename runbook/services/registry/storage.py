@@ -27,7 +27,7 @@ EMPTY_BLOB = KnownCause(
     "a blob of the registry is empty",
     hint="move the file aside, restart the registry's container, and push the images with this blob again",
     on_host="mv {path} {path}.empty",
-    source=_SOURCE,
+    source="the sizes of the registry's files",
 )
 EMPTY_LINK = KnownCause(
     "registry.link-empty",

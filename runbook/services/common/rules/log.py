@@ -46,7 +46,7 @@ KEEPS_ENDING = KnownCause(
     "the daemon exits, and is restarted",
     hint="read why {program} exits, and correct that; it is then started again by itself",
     on_host="journalctl -n 50 --no-pager -u {unit}",
-    source="systemd.service(5), Restart=; Docker's 'Start containers automatically'",
+    source="systemd.service(5), Restart=; Docker 1.11.2, 'Restart policies'",
     kind=Kind.EFFECT,
 )
 LINES_DROPPED = KnownCause(

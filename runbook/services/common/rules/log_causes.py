@@ -22,7 +22,7 @@ TOO_FEW_THREADS = KnownCause(
     "the daemon has reached its limit of processes and threads",
     hint="raise TasksMax or LimitNPROC in the unit of {program}, or nproc of its user in /etc/security/limits.d",
     on_host=_SHOW_UNIT,
-    source="moby/moby#20096; systemd.resource-control(5)",
+    source="getrlimit(2), RLIMIT_NPROC; systemd.resource-control(5), TasksMax=",
     pattern=re.compile(
         r"pthread_create failed|unable to create (new )?native thread|can't start new thread|fork: retry"
     ),
@@ -32,7 +32,7 @@ NO_JAVA = KnownCause(
     "Java is missing",
     hint="install Java, or correct JAVA_HOME in the settings of {program}; then start it",
     on_host="ls -l /usr/bin/java /etc/alternatives/java /usr/lib/jvm",
-    source="provoked with zkServer.sh of 3.8.0; sleighzy/ansible-zookeeper#46",
+    source="recorded from ZooKeeper 3.8.0: no-java.out",
     pattern=re.compile(
         r"java: (command )?not found|java: No such file|failed to run command .*java|JAVA_HOME is not set"
     ),
@@ -42,7 +42,7 @@ OLD_JAVA = KnownCause(
     "Java is too old for the daemon",
     hint="install Java 8, or let JAVA_HOME in the settings of {program} name it; then start it",
     on_host="java -version",
-    source="java.lang.UnsupportedClassVersionError; d2iq-archive/marathon#4413",
+    source="messages of OpenJDK 8",
     pattern=re.compile(r"UnsupportedClassVersionError|Unsupported major.minor version"),
 )
 JAVA_MEMORY = KnownCause(
@@ -51,7 +51,7 @@ JAVA_MEMORY = KnownCause(
     hint="correct -Xmx in the Java options of {program}: raise it after an OutOfMemoryError, and lower it if the host "
     "cannot reserve the heap",
     on_host="free -m",
-    source="wurstmeister/kafka-docker#69; java.lang.OutOfMemoryError",
+    source="wurstmeister/kafka-docker#74; messages of OpenJDK 8",
     pattern=re.compile(
         r"OutOfMemoryError|Could not reserve enough space|Cannot allocate memory|Too small (initial|maximum) heap|"
         r"insufficient memory for the Java"
@@ -62,7 +62,7 @@ JAVA_OPTIONS = KnownCause(
     "Java refuses its options",
     hint="correct the Java options of {program} (ZooKeeper: JVMFLAGS in java.env; Marathon: JAVA_OPTS), then start it",
     on_host="grep -rsE 'JVMFLAGS|JAVA_OPTS' /etc/zookeeper /etc/default /etc/sysconfig /etc/systemd/system",
-    source="provoked with ZooKeeper 3.8.0",
+    source="messages of OpenJDK 8",
     pattern=re.compile(
         r"Unrecognized (VM )?option|Could not create the Java Virtual Machine|Invalid (maximum|initial) heap size|"
         r"Initial heap size set to a larger"

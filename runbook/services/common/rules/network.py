@@ -26,14 +26,14 @@ BLOCKED = KnownCause(
     hint="unless the rule separates them on purpose, admit each host that needs the port, also in the saved rules. "
     "Deleting the rule admits all whom it keeps out. Do not reload the firewall: that removes Docker's chains",
     on_host="iptables -S",
-    source="iptables(8); sekka1/mesosphere-docker#9",
+    source="iptables(8)",
 )
 UNREACHABLE = KnownCause(
     "daemon.unreachable",
     "other hosts cannot connect to the daemon",
     hint="open port {port} of {host} for {callers}: look at nftables, the routes, and firewalls between the hosts",
     on_host="ip route",
-    source="31z4/zookeeper-docker#14; d2iq-archive/marathon#1140",
+    source="d2iq-archive/marathon#1140",
     kind=Kind.EFFECT,
 )
 CAUSES = (BLOCKED, UNREACHABLE)

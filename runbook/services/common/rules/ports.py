@@ -26,7 +26,7 @@ ONLY_LOOPBACK = KnownCause(
     hint="give {program} the address of {host}, and check that /etc/hosts does not map its name to 127.x. "
     "Chapter {chapter} writes its settings, and asks before a restart that costs something",
     command=ROLLOUT,
-    source="mesos/elasticsearch#416",
+    source="the addresses at which the daemon listens",
 )
 OTHER_PORT = KnownCause(
     "daemon.other-port",

@@ -79,7 +79,7 @@ NOT_AT_BOOT = KnownCause(
     "a reboot would leave the daemon down",
     hint="{how}; that restarts {restarted}",
     on_host="systemctl enable {unit}",
-    source="d2iq-archive/marathon-pkg#24; Docker's 'Start containers automatically'",
+    source="d2iq-archive/marathon-pkg#24; Docker 1.11.2, 'Automatically start containers'",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )

@@ -32,7 +32,7 @@ HUNG = KnownCause(
     "Docker hangs",
     hint=f"the host answers, so look for blocked storage in dmesg; otherwise restart Docker. {RESTART_HARM}",
     on_host="dmesg | tail -n 50",
-    source="mantl/mantl#1490; moby/moby#33012",
+    source="mantl/mantl#1490",
     kind=Kind.EFFECT,
 )
 NO_SOCKET = KnownCause(

@@ -8,7 +8,7 @@ from runbook.causes import KnownCause
 from runbook.facts.docker import SETTINGS
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
 
-_DOCKERD = "dockerd 20.10.24; moby/moby, docker/daemon.go (1.x) and cmd/dockerd/daemon.go"
+_DOCKERD = "Docker 1.11.2, daemon/daemon.go"
 START = "systemctl reset-failed docker && systemctl start docker"
 _THEN = "then run `systemctl start docker`"
 
@@ -34,6 +34,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"a setting is both on Docker's command line and in {SETTINGS}",
         f"remove it from {SETTINGS}, {_THEN}; for insecure-registries, applying chapter 7 keeps the entries of both",
         f"systemctl cat docker; cat -n {SETTINGS}",
+        source="Docker 1.11.2, daemon/config.go",
     ),
     SETTINGS_INVALID,
     _revealed(
@@ -42,6 +43,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "Docker's unit has a command or a flag of another version",
         f"correct it in the unit or in its EnvironmentFile, run `systemctl daemon-reload`, {_THEN}",
         "systemctl cat docker",
+        source="Docker 1.11.2, pkg/mflag/flag.go; spf13/pflag, flag.go",
     ),
     _revealed(
         "log-settings",
@@ -49,6 +51,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "Docker does not support its log driver or an option of it",
         f"correct log-driver and log-opts in {SETTINGS} or in the unit, {_THEN}",
         f"systemctl cat docker; cat -n {SETTINGS}",
+        source="Docker 1.11.2, docker/daemon.go and daemon/logger/factory.go",
     ),
     _revealed(
         "several-storage-drivers",
@@ -56,6 +59,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "Docker's root directory has the data of several storage drivers",
         f"set storage-driver in {SETTINGS} to the one whose directory there has the images, {_THEN}; delete nothing",
         "du -shx /var/lib/docker/*",
+        source="Docker 1.11.2, daemon/graphdriver/driver.go",
     ),
     _revealed(
         "storage-driver",
@@ -64,6 +68,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         f"change storage-driver back in {SETTINGS} or in the unit, or check the kernel module and the volume that the "
         f"evidence names; {_THEN}. Do not delete /var/lib/docker: it has the volumes",
         f"systemctl cat docker; cat -n {SETTINGS}",
+        source="Docker 1.11.2, layer/layer_store.go",
     ),
     _revealed(
         "another-daemon",
@@ -73,6 +78,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "pid file aside and starts Docker",
         f"! pgrep -a '^dockerd' && ! pgrep -af '[d]ocker daemon' && mv /var/run/docker.pid /var/run/docker.pid.stale "
         f"&& {START}",
+        source="Docker 20.10.24, pkg/pidfile/pidfile.go and volume/service/store.go",
     ),
     _revealed(
         "no-socket-unit",
@@ -80,6 +86,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "Docker is started with -H fd://, but docker.socket does not run",
         "start docker.socket; if there is no such unit, remove -H fd:// from Docker's",
         f"systemctl start docker.socket && {START}",
+        source="Docker 1.11.2, docker/listeners/listeners_unix.go",
     ),
     _revealed(
         "network-fails",
@@ -102,6 +109,7 @@ OF_DAEMON: tuple[KnownCause, ...] = (
         "Docker's own key, /etc/docker/key.json, is empty or damaged",
         "move the file aside: Docker creates another",
         f"mv /etc/docker/key.json /etc/docker/key.json.damaged && {START}",
+        source="Docker 1.11.2, api/common.go",
     ),
 )
 """Why the daemon ends at its start."""
@@ -112,6 +120,7 @@ POOL_FULL = _revealed(
     "the thin pool of devicemapper is full, which df does not show",
     f"extend the pool; or {FREE_DOCKER_SPACE}",
     "docker info",
+    source="Docker 1.11.2, daemon/graphdriver/devmapper/deviceset.go",
 )
 
 OF_STARTS: tuple[KnownCause, ...] = (
@@ -122,6 +131,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
         "Docker's log driver is unknown or cannot reach its destination, so no container starts",
         f"start the destination that the evidence names, or correct log-driver and log-opts in {SETTINGS}",
         f"cat -n {SETTINGS}",
+        source="Docker 20.10.24, container/container.go and daemon/logger/plugin.go",
     ),
     _revealed(
         "layers-damaged",
@@ -130,6 +140,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
         "only if the registry or an archive has the image, remove it from {host} with `docker rmi`; applying chapter 5 "
         "loads archives again",
         "docker images",
+        source="Docker 1.11.2, daemon/graphdriver/overlay/overlay.go",
     ),
     _revealed(
         "runtime-missing",
@@ -138,6 +149,7 @@ OF_STARTS: tuple[KnownCause, ...] = (
         "a program with which Docker starts containers is missing or not executable",
         "restore the program that the evidence names, or its mode, from its package",
         "ls -l /usr/*bin/*runc* /usr/*bin/*containerd*",
+        source="the error with which a container fails to start",
     ),
     _revealed(
         "memory-cgroups-leaked",
@@ -157,6 +169,7 @@ OF_IMAGES: tuple[KnownCause, ...] = (
         "the image does not contain the command of a container",
         "correct the command of the container, or its image",
         "docker ps -a --no-trunc",
+        source="Docker 1.11.2, daemon/start.go",
     ),
     _revealed(
         "image-for-another-processor",
@@ -164,7 +177,7 @@ OF_IMAGES: tuple[KnownCause, ...] = (
         "the image was built for another or a newer processor",
         "use an image for the processor of {host}; in a virtual machine, pass the host's CPU model through",
         "uname -m",
-        "execve(2); glibc, sysdeps/x86/dl-hwcap-check.h",
+        "execve(2), ENOEXEC",
     ),
     _revealed(
         "system-call-refused",

@@ -1,6 +1,6 @@
 """Whether the bridge and the rules of iptables that a running Docker made at its start are still there.
 
-Source: Docker, 'Docker and iptables' and 'Bridge network driver'; netdevice(7) for the flags of an interface.
+Source: Docker 1.11.2, 'Customize the docker0 bridge'; netdevice(7) for the flags of an interface.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ BRIDGE_GONE = KnownCause(
     "Docker's bridge, or its address, is gone",
     hint=f"a restart of Docker creates it again. {RESTART_HARM}",
     on_host="docker ps",
-    source="Docker, 'Bridge network driver'",
+    source="Docker 1.11.2, 'Customize the docker0 bridge'",
 )
 
 

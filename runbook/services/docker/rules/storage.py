@@ -1,6 +1,6 @@
 """Whether a running Docker has room for containers, and starts them. Full file systems belong to the host's rules.
 
-Source: Docker, 'Use the Device Mapper storage driver'.
+Source: Docker 1.11.2, 'Docker and the Device Mapper storage driver'.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ LOOP_FILES = KnownCause(
     hint="use overlay (kernel 3.18 or later, or CentOS 7.2's), or give devicemapper a volume. The switch discards the "
     "images and containers of {host}: drain it first, and apply chapter 5 afterwards",
     on_host="docker info",
-    source="Docker, 'Use the Device Mapper storage driver'",
+    source="Docker 1.11.2, 'Docker and the Device Mapper storage driver'",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )
@@ -43,7 +43,7 @@ EXITED = KnownCause(
     "exited containers accumulate",
     hint="repair the apps whose tasks keep ending, or lower the slave's docker_remove_delay (default: 6hrs)",
     on_host=f"docker ps -a --filter status=exited --filter name={TASK_PREFIX}",
-    source="d2iq-archive/marathon#632; Mesos, 'Docker Containerizer'",
+    source="d2iq-archive/marathon#2790; Mesos 0.28.0, docs/configuration.md",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )

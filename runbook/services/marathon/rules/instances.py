@@ -52,7 +52,7 @@ DISCONNECTED = KnownCause(
     "Marathon's framework is not active in Mesos, so no task starts",
     hint="check that the leader on {host} and the masters reach each other; the masters connect to its LIBPROCESS_IP",
     on_host=LOG,
-    source="mesos/elasticsearch#416",
+    source="d2iq-archive/marathon#3514",
     kind=Kind.EFFECT,
     basis=Basis.ANSWER,
 )

@@ -47,7 +47,7 @@ REPEATED = KnownCause(
     "an app fails again and again",
     hint="read the output of its last task on the board, then correct the app or suspend it",
     command=BOARD,
-    source="d2iq-archive/marathon#632",
+    source="d2iq-archive/marathon#2790",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )

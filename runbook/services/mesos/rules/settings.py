@@ -27,21 +27,21 @@ OTHER_ZNODE = KnownCause(
     hint="if the parameters are right, first stop the daemon: only then does chapter {chapter} restore the value. "
     "Tasks that it has at the other place are lost, and a master there may be part of another quorum",
     command=_APPLY,
-    source="d2iq-archive/marathon#2514; mantl/mantl#533",
+    source="the daemon's URL of ZooKeeper, compared with the parameters",
 )
 FOREIGN_IP = KnownCause(
     "mesos.ip-wrong",
     "the daemon is set to an address at which its peers cannot reach it",
     hint="chapter {chapter} restores the value of the parameters, and restarts the daemon",
     command=_APPLY,
-    source="mantl/mantl#487; mesos/elasticsearch#416",
+    source="d2iq-archive/marathon#1198; mantl/mantl#1225",
 )
 QUORUM = KnownCause(
     "master.quorum-wrong",
     "the master has another quorum than the parameters",
     hint="chapter 2 sets it, and restarts the masters in a safe order; with too small a quorum the log can split",
     command="runbook apply SITE --chapters 2",
-    source="mantl/mantl#1225",
+    source="Mesos 0.28.0, docs/configuration.md; yeasy/docker_practice#429",
 )
 NO_CONTAINERIZER = KnownCause(
     "slave.no-containerizer",

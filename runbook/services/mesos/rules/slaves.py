@@ -16,7 +16,7 @@ MISSING = KnownCause(
     "the slave is missing",
     hint="read its log, and check that {host} and the masters reach each other",
     on_host=LOG,
-    source="sekka1/mesosphere-docker#9",
+    source="the slaves of the leading master, compared with the parameters",
     kind=Kind.SYMPTOM,
 )
 IN_MAINTENANCE = KnownCause(

@@ -1,7 +1,6 @@
 """Whether a MySQL that runs also serves: Marathon's health check only opens a connection, which Docker accepts.
 
-Nothing is written. Sources: 'The INFORMATION_SCHEMA PROCESSLIST Table', 'Metadata Locking' and 'Too many connections'
-of MySQL 5.7.
+Nothing is written.
 """
 
 from __future__ import annotations
@@ -51,26 +50,31 @@ def _as_root(statement: str) -> str:
     return f"docker exec {{container}} sh -c 'MYSQL_PWD={password} {client} -u root -e \"{statement}\"'"
 
 
-def _of_client(name: str, cause: str, kind: Kind, source: str = "MySQL 5.7, 'Error Message Reference'") -> KnownCause:
+def _of_client(name: str, cause: str, kind: Kind, source: str = "error messages of mysqld 5.7.20") -> KnownCause:
     return KnownCause(f"mysql.{name}", cause, hint="{hint}", on_host=LOG, source=source, kind=kind)
 
 
 PASSWORD = _of_client(
-    "login-refused", "the server refuses the passwords of the parameters", Kind.ROOT, "docker-library/mysql#472"
+    "login-refused", "the server refuses the passwords of the parameters", Kind.ROOT, "docker-library/mysql#1009"
 )
 ROOT_REFUSED = replace(PASSWORD, id="mysql.root-refused", kind=Kind.RISK)
 """The app's user can log in, so that this explains no trouble of its clients."""
 NO_DATABASE = _of_client("database-missing", "the database of the parameters is missing", Kind.ROOT)
 REFUSES = _of_client("refuses", "the server refuses the client", Kind.EFFECT)
-CLOSES = _of_client("closes-connections", "the server closes connections: it is starting or stopping", Kind.SYMPTOM)
-SILENT = _of_client("silent", "the server does not answer", Kind.SYMPTOM)
+CLOSES = _of_client(
+    "closes-connections",
+    "the server closes connections: it is starting or stopping",
+    Kind.SYMPTOM,
+    source="an attempt to connect to the server",
+)
+SILENT = _of_client("silent", "the server does not answer", Kind.SYMPTOM, source="an attempt to connect to the server")
 FULL = KnownCause(
     "mysql.too-many-connections",
     "the server has no connection left",
     hint="stop the client that leaks connections. The command allows 50 more until the next restart, which takes "
     "memory; it fails if clients with root's privileges have taken the spare connection too",
     on_host=_as_root("SET GLOBAL max_connections = @@max_connections + 50"),
-    source="netease-youdao/QAnything#246",
+    source="error messages of mysqld 5.7.20",
 )
 NEARLY_FULL = replace(
     FULL,
@@ -80,13 +84,14 @@ NEARLY_FULL = replace(
     on_host=_as_root("SHOW PROCESSLIST"),
     kind=Kind.RISK,
     severity=Severity.WARNING,
+    source="the number of connections, compared with max_connections",
 )
 READ_ONLY = KnownCause(
     "mysql.read-only",
     "the server is read-only",
     hint="allow writes again, unless they were stopped for a migration: two servers that accept writes diverge",
     on_host=_as_root("SET GLOBAL read_only = 0"),
-    source="MySQL 5.7, 'Server System Variables'",
+    source="the server's variable read_only",
 )
 LOCKED = KnownCause(
     "mysql.locked",
@@ -94,7 +99,7 @@ LOCKED = KnownCause(
     hint="unless a backup or a restore is running, end the connection that holds it with KILL ID, which rolls its "
     "transaction back",
     on_host=_as_root("{verb} {operand}"),
-    source="MySQL 5.7, 'Metadata Locking'",
+    source="the states in the server's process list",
 )
 CAUSES = (BLOCKED, PASSWORD, ROOT_REFUSED, NO_DATABASE, REFUSES, CLOSES, SILENT, FULL, NEARLY_FULL, READ_ONLY, LOCKED)
 

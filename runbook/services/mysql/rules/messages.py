@@ -7,8 +7,8 @@ import re
 from runbook.causes import Kind, KnownCause
 
 _IMAGE = "docker-entrypoint.sh of the images"
-_SERVER = "messages of mysqld 5.7 and mariadbd 10.11"
-_RECENT = "mysqld 8.4.2 (tests/payloads/mysql-8.4.2), and messages_to_error_log.txt of 9.6"
+_SERVER = "messages of mysqld 5.7.20"
+_RECENT = "recorded from mysqld 8.4.2: tests/payloads/mysql-8.4.2"
 _KEEP = "keep {directory} as it is"
 LOG = "docker logs --tail 100 {container}"
 
@@ -60,7 +60,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "SELinux, applying chapter 6 labels it for containers",
         on_host="ls -lanZ {directory}",
         kind=Kind.EFFECT,
-        source=f"{_IMAGE}; {_SERVER}",
+        source="docker-library/mysql#187; messages of mysqld 5.7.20",
         pattern=re.compile(
             r"(?i)permission denied|errcode: 13|errno:? 13|error number 13|must be writable"
             r"|can't (?:create|read).{0,80}/var/lib/mysql|not writable"
@@ -81,7 +81,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint=f"{_KEEP}, and return to the image that wrote it (80402 in the message is 8.4.2); to go back, dump the "
         "data there and load it into an empty directory",
         on_host=LOG,
-        source=f"{_RECENT}; docker-library/mysql#1007",
+        source="recorded from mysqld 8.4.2: tests/payloads/mysql-8.4.2; Waziup/WaziCloud#194",
         pattern=re.compile(
             r"Cannot boot server version|Invalid MySQL server downgrade|(?i:downgrade .* is not supported)"
             r"|Table flags are 0 in the data dictionary but the flags in file \S*ibdata1 are 0x4800"  # 5.7 after 8.0
@@ -92,7 +92,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "the image's version cannot upgrade the data without a version in between",
         hint=f"{_KEEP}, return to the image that wrote it, and upgrade one series at a time: 5.6, 5.7, 8.0, 8.4",
         on_host=LOG,
-        source=_RECENT,
+        source="messages of mysqld 8.4.2",
         pattern=re.compile(r"Invalid MySQL server upgrade|Cannot upgrade server earlier than"),
     ),
     KnownCause(
@@ -100,7 +100,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "the previous version did not shut down cleanly, and this one cannot recover its data",
         hint=f"{_KEEP}, return to the image that wrote it, and set the slave's docker_stop_timeout before the upgrade",
         on_host=LOG,
-        source=_RECENT,
+        source="messages of mysqld 8.4.2",
         pattern=re.compile(
             r"Upgrade (?:after a crash is not supported|is not supported after a crash)|Cannot upgrade format"
         ),
@@ -152,7 +152,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "the host has no contexts for asynchronous I/O left",
         hint="raise fs.aio-max-nr with sysctl",
         on_host="sysctl fs.aio-nr fs.aio-max-nr",
-        source=_RECENT,
+        source="messages of mysqld 8.4.2",
         pattern=re.compile(r"io_setup\(\) failed with EAGAIN|Cannot initialize AIO sub-system"),
     ),
     KnownCause(
@@ -190,7 +190,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "the server does not support an option of its configuration",
         hint="remove the option from the image's configuration, or use the version that supports it",
         on_host=LOG,
-        source=_SERVER,
+        source=_RECENT,
         pattern=re.compile(r"(?i)plugin '?\w+'? is not loaded|unknown (?:variable|option) |error while setting value"),
     ),
 )

@@ -41,7 +41,7 @@ KILLED = KnownCause(
     hint="a restart of Docker, docker kill and the end of a task also cause this. Only if dmesg shows oom-killer, "
     "raise mysql.mem",
     on_host="dmesg | tail -n 50",
-    source="signal(7): 137 is 128 + KILL",
+    source="bash(1): the exit status 137 is 128 + SIGKILL",
     kind=Kind.EFFECT,
 )
 ENDED = KnownCause(
@@ -57,7 +57,7 @@ DATA_DENIED = KnownCause(
     "the running server may not write to its data",
     hint="give {directory} back to the user that runs the server. Until then it cannot open further tables",
     on_host="chown -R {uid} {directory} && chmod -R u+rwX {directory}",
-    source="docker-library/mysql#219",
+    source="provoked on the lab: tests/lab/troubles",
 )
 DATA_GONE = KnownCause(
     "mysql.data-gone",

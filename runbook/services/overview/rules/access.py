@@ -16,7 +16,7 @@ UNREACHABLE = KnownCause(
     hint="look at its console: it is off, frozen, or cut off from the network. If it is lost for good, replace it with "
     "the operation change_members",
     command="ping -c 3 {address}",
-    source="provoked on the lab with a frozen node",
+    source="provoked on the lab with a frozen node: benchmarks/status.py",
     basis=Basis.SILENCE,
 )
 

@@ -22,14 +22,18 @@ _CHAPTER_7 = "runbook apply SITE --chapters 7"
 _RENEW = "get a new certificate and name it in registry.tls; chapter 7 then installs it, and restarts the registry"
 
 EXPIRED = KnownCause(
-    "certificate.expired", "a certificate has expired", hint=_RENEW, command=_CHAPTER_7, source="moby/moby#37591"
+    "certificate.expired",
+    "a certificate has expired",
+    hint=_RENEW,
+    command=_CHAPTER_7,
+    source="the end date of the certificate",
 )
 EXPIRES = KnownCause(
     "certificate.expires",
     "a certificate expires soon",
     hint=_RENEW,
     command=_CHAPTER_7,
-    source="RFC 5280, Validity",
+    source="the end date of the certificate",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )
@@ -38,13 +42,13 @@ UNREADABLE = KnownCause(
     "a certificate cannot be read",
     hint="chapter 7 writes it again",
     command=_CHAPTER_7,
-    source="RFC 7468",
+    source="the content of the certificate's file",
 )
 FOREIGN = KnownCause(
     "certificate.of-another-registry",
     "a certificate that the site's registry does not need is or will soon be unusable",
     hint="replace the file if images are still pulled from its registry, or remove it; Docker needs no restart",
-    source="Docker, 'Verify repository client with certificates'",
+    source="Docker 1.11.2, 'Using certificates for repository client verification'",
     kind=Kind.RISK,
 )
 

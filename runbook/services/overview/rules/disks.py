@@ -36,14 +36,14 @@ DISK_FULL = KnownCause(
     "a disk is full",
     hint="find what fills {mount}: {way_out}",
     on_host=_LARGEST,
-    source="lake-lerna/hydra#26; mantl/mantl#1294",
+    source="lake-lerna/hydra#26",
 )
 INODES_FULL = KnownCause(
     "host.inodes-full",
     "a filesystem has no inodes left",
     hint="find the directory with the most files in {mount}: {way_out}",
     on_host=_FULLEST,
-    source="moby/moby#10613",
+    source="moby/moby#37077",
 )
 DISK_FILLING = KnownCause(
     "host.disk-filling",
@@ -67,7 +67,7 @@ READ_ONLY = KnownCause(
     hint="read dmesg first: if the kernel did this after errors, check the disk, because writing can damage it "
     "further. Only then run `mount -o remount,rw {mount}`",
     on_host="dmesg | tail -n 50",
-    source="mount(8), errors=remount-ro; docker-library/mysql#897",
+    source="ext4(5), errors=remount-ro",
 )
 NOT_MOUNTED = KnownCause(
     "host.not-mounted",

@@ -1,4 +1,4 @@
-"""The kernel of a host: its memory, its tables, its settings and its log. Sources: proc(5); ip-sysctl.txt of Linux."""
+"""The kernel of a host: its memory, its tables, its settings and its log. Sources: proc(5); ip-sysctl.rst of Linux."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ TABLE_FULL = KnownCause(
     "a table of the kernel is full",
     hint=f"raise {{setting}}, and {_LASTING}; if the table fills again, look for the program that leaks",
     on_host="sysctl -w {setting}={doubled}",
-    source="proc(5), file-nr and pid_max; nf_conntrack-sysctl.txt of Linux",
+    source="proc(5), file-nr and pid_max; nf_conntrack-sysctl.rst of Linux",
 )
 FEW_PORTS = KnownCause(
     "host.few-local-ports",
     "the host has too few ports for outgoing connections",
     hint=f"restore the default range, and {_LASTING}",
     on_host="sysctl -w net.ipv4.ip_local_port_range='32768 60999'",
-    source="ip-sysctl.txt of Linux",
+    source="ip(7), ip_local_port_range",
 )
 NO_FORWARDING = KnownCause(
     "host.no-forwarding",
     "the kernel does not forward packets, so other hosts cannot reach bridged containers",
     hint=f"turn forwarding on, and {_LASTING}",
     on_host="sysctl -w net.ipv4.ip_forward=1",
-    source="moby/moby#27319",
+    source="ip(7), ip_forward; Docker 1.11.2, container-communication.md",
 )
 LOGGED = (
     KnownCause(
@@ -69,7 +69,7 @@ LOGGED = (
         "a disk or a filesystem reports errors",
         hint="back the cluster up, move the roles of the host elsewhere, then replace the disk",
         on_host="dmesg | tail -n 50",
-        source="Linux, block/blk-core.c, fs/ext4/super.c, fs/xfs/xfs_error.c",
+        source="Linux 6.1, block/blk-mq.c, fs/ext4/super.c, fs/xfs/xfs_error.c",
         kind=Kind.EFFECT,
         pattern=re.compile(  # Virtual machines log errors for their empty floppy and CD drives.
             r"\bI/O error\b(?!.* dev(?:ice)? (?:fd|sr)\d)|EXT4-fs error|XFS \(\S+\): .*[Cc]orruption"

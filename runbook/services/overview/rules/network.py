@@ -29,7 +29,7 @@ NAME_IS_LOOPBACK = KnownCause(
     hint="in /etc/hosts, map {name} to {address} only; a daemon that has announced the loopback needs a restart by its "
     "chapter",
     on_host="grep -n -F {name} /etc/hosts",
-    source="mesos/elasticsearch#416",
+    source="d2iq-archive/marathon#2273; Mesos 0.28.0, src/sched/sched.cpp",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )
@@ -97,7 +97,7 @@ def names(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 @host_rule(Area.HOST, "routes", ROUTE_REJECTS, LOOPBACK_DOWN)
 def routes(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
-    """Find routes without an interface that are the best ones to other hosts. Source: proc(5), /proc/net/route."""
+    """Find routes without an interface that are the best ones to other hosts, in /proc/net/route."""
     table = list(_routes(text_of(host, "/proc/net/route") or ""))
     for peer in (peer for peer in cluster.site.hosts if peer.name != host.name):
         address = _as_address(peer.address)

@@ -41,7 +41,7 @@ UNVERIFIED = KnownCause(
     "Docker does not verify the registry's certificate",
     hint="take {address} off the insecure registries. If that needs a restart of Docker, chapter 7 asks first",
     command=APPLY,
-    source="Docker, 'Test an insecure registry'",
+    source="Docker 1.11.2, 'Insecure registries'",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )

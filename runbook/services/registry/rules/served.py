@@ -32,7 +32,7 @@ RECENT = 900
 """Seconds for which an error in the log of a running container counts."""
 APPLY = "runbook apply SITE --chapters {chapter} --hosts {host}"
 _LOG = "docker logs --tail 50 {container}"
-_SOURCE = "Docker 20.10.24"
+_SOURCE = "the state of the container in `docker inspect`"
 _STAMP = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\S* (.*)", re.DOTALL)
 _COMPLAINT = re.compile(r"error|warn|exception|refused|fatal|panic", re.IGNORECASE)
 _STOPS = (0, 2, 137, 143)
@@ -50,7 +50,7 @@ STOPPED = KnownCause(
     "container not running",
     hint="start {container}, unless it was stopped on purpose",
     on_host="docker start {container}",
-    source="d2iq-archive/marathon#1083",
+    source=_SOURCE,
 )
 ENDS = KnownCause(
     "container.ends",
@@ -87,7 +87,7 @@ OTHER_PORT = KnownCause(
     "container published at another port",
     hint="correct the port in the parameters, or replace {container}, which interrupts it",
     command=APPLY,
-    source="original manual, 8.3.4",
+    source="the ports of the container, compared with the parameters",
 )
 DETACHED = KnownCause(
     "container.detached",
@@ -110,7 +110,7 @@ UNREACHABLE = KnownCause(
     hint="it answers within {container}: open port {port} for this machine, or leave that port out of open_ports, so "
     "that it is reached through SSH",
     on_host="iptables -S",
-    source="original manual, 8.3.2",
+    source="a request from this machine, compared with one within the container",
     kind=Kind.EFFECT,
 )
 WRONG_ANSWER = KnownCause(

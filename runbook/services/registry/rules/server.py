@@ -22,7 +22,7 @@ from runbook.site import Site
 from runbook.wording import first
 
 APPLY = "runbook apply SITE --chapters 7 --hosts {host}"
-_SOURCE = "distribution 2.8.2 and 3.1.1: registry/registry.go, registry/handlers/app.go, the filesystem driver"
+_SOURCE = "distribution 2.8.2, registry/registry.go and registry/handlers/app.go"
 _STORED = "http.response.status=201"
 """In the line for an upload that has succeeded."""
 
@@ -63,7 +63,7 @@ OF_STORAGE = (
         "the registry has no access to its directory",
         hint="check owner and mode of {directory}; with SELinux, applying chapter 7 labels it for containers",
         on_host="ls -laZ {directory}",
-        source="goharbor/harbor#7592",
+        source="goharbor/harbor#4287",
         pattern=re.compile(r"(?i)permission denied|filesystem: .*operation not permitted"),
     ),
     KnownCause(
@@ -72,7 +72,7 @@ OF_STORAGE = (
         hint="free space or inodes for {directory}, as by deleting tags and collecting garbage; after errors in dmesg, "
         "repair the file system and restart {container}",
         on_host="df -h {directory}; df -i {directory}",
-        source=_SOURCE,
+        source="errno(3): ENOSPC, EDQUOT, EROFS, EIO",
         kind=Kind.EFFECT,
         pattern=re.compile(
             r"no space left on device|disk quota exceeded|read-only file system|input/output error"
@@ -85,7 +85,7 @@ OF_STORAGE = (
         hint="if that lasts, run `docker restart {container}`, which interrupts pushes and pulls; if it happens again, "
         "raise LimitNOFILE of Docker's unit",
         on_host="docker logs --tail 50 {container}",
-        source=_SOURCE,
+        source="getrlimit(2), RLIMIT_NOFILE",
         pattern=re.compile(r"too many open files"),
     ),
 )

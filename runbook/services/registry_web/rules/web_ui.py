@@ -47,7 +47,7 @@ OF_JAVA = (
         "Docker's limit of open files is too high for its Java",
         hint=f"set LimitNOFILE=1048576 in Docker's unit instead of infinity; then {RESTART_DOCKER}",
         on_host="systemctl cat docker",
-        source="JDK-8150460",
+        source="DomiStyle/docker-idrac6#53",
         pattern=re.compile(r"unable to allocate file descriptor table"),
     ),
     KnownCause(

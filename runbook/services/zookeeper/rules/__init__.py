@@ -3,6 +3,6 @@
 The document advises never to kill ZooKeeper, and otherwise to correct `myid` according to the log. That is doubtful:
 `zkServer.sh stop` is itself a `kill -9`, and a wrong myid is only one of the causes.
 
-Sources: zkServer.sh of 3.4.6; FileTxnLog, FileSnap and QuorumPeerConfig of 3.4.6 and 3.8.0; the logs of 3.8.0 when each
-of these failures was provoked (tests/payloads/zookeeper-3.8).
+Sources: zkServer.sh of 3.4.6; FileTxnLog, FileSnap and QuorumPeerConfig of 3.4.6 and 3.8.0; the logs of 3.8.0 when some
+of these failures were provoked (tests/payloads/zookeeper-3.8).
 """

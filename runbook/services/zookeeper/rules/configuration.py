@@ -41,7 +41,7 @@ NO_DYNAMIC_FILE = KnownCause(
     "the dynamic file is missing",
     hint="restore {path} from another member, then start",
     on_host="ls -l {conf}",
-    source=SOURCE,
+    source="recorded from ZooKeeper 3.8.0: dynamic-missing.log",
 )
 OTHER_DATA_DIR = _cause("data-dir-differs", "dataDir differs from the parameters", _OR_CORRECT)
 OTHER_CLIENT_PORT = _cause("client-port-differs", "clientPort differs from the parameters", _OR_CORRECT)
@@ -52,7 +52,7 @@ LOOPBACK_ADDRESS = KnownCause(
     "its own name resolves to a loopback address",
     hint="in /etc/hosts, map {name} to the host's address only; then restart the member while the others have a quorum",
     on_host="grep -n -F {name} /etc/hosts",
-    source=SOURCE,
+    source="the address to which the host resolves the name in its server line",
 )
 
 

@@ -16,7 +16,7 @@ from runbook.services.common.rules.log_causes import CANNOT_WRITE
 from runbook.services.zookeeper.member import is_directory
 from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
-from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY, SOURCE
+from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY
 
 _NO_SNAPSHOT = "No snapshot found, but there are log entries"
 
@@ -26,7 +26,7 @@ DAMAGED = KnownCause(
     "the data on disk are damaged",
     hint="{why}; move {stores} aside while the member is stopped and the others have a quorum, then start it",
     on_host="ls -l {stores}",
-    source=SOURCE,
+    source="recorded from ZooKeeper 3.8.0: log-crc.log, no-snapshot.log",
     pattern=re.compile(
         rf"CRC check failed|invalid magic number|{_NO_SNAPSHOT}|Unreasonable length = (-\d|\d{{9}})|"
         r"Last transaction was partial|(transaction|snapshot).*(EOFException|corrupt)"
@@ -37,7 +37,7 @@ SEVERAL_OWNERS = KnownCause(
     "data files have different owners",
     hint="give them to {user}; if ZooKeeper must run as another user, set zookeeper.user first",
     on_host="chown -R {user} {stores}",
-    source=SOURCE,
+    source="the owners of the data files",
     kind=Kind.RISK,
     severity=Severity.WARNING,
 )

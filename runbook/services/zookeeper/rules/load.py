@@ -1,7 +1,7 @@
 """The load of the ensemble: the number and sizes of znodes, and the connections of each client.
 
 Sources: ZooKeeper's Administrator's Guide of 3.4.6 (`mntr`, `stat`, maxClientCnxns, jute.maxbuffer), and
-d2iq-archive/marathon#4384 for the size of `group:root`.
+d2iq-archive/marathon#3848 for the size of `group:root`.
 """
 
 from __future__ import annotations

@@ -15,21 +15,23 @@ from runbook.services.common.rules.log_causes import (
     TOO_FEW_THREADS,
 )
 
-SOURCE = "provoked with ZooKeeper 3.8.0, or from the source of 3.4.6 and 3.8.0"
+SOURCE = "ZooKeeper 3.4.6 or 3.8.0, QuorumPeerConfig.java"
 
 _LIST = "ls -l {stores}"
 _THEN_RESTART = f", then restart: {KEEP_QUORUM}"
 _JAVA = "grep -s . {conf}/java.env {conf}/zookeeper-env.sh"
 
 
-def _logged(name: str, pattern: str, cause: str, hint: str, *, command: str = "", on_host: str = "") -> KnownCause:
+def _logged(
+    name: str, pattern: str, cause: str, hint: str, *, command: str = "", on_host: str = "", source: str = SOURCE
+) -> KnownCause:
     if not command and not on_host:
         on_host = "grep '^[^#]' {conf}/zoo.cfg"
     return KnownCause(
         f"zookeeper.{name}",
         cause,
         hint=hint,
-        source=SOURCE,
+        source=source,
         command=command,
         on_host=on_host,
         pattern=re.compile(pattern),
@@ -43,6 +45,7 @@ TXNS_AMONG_SNAPSHOTS = _logged(
     "zoo.cfg has dataDir and dataLogDir: move log.* from {data}/version-2 to {txns}/version-2, or remove "
     "dataLogDir; then start",
     on_host="mv -n {data}/version-2/log.* {txns}/version-2/",
+    source="recorded from ZooKeeper 3.8.0: snapshots-folder-has-logs.log",
 )
 SNAPSHOTS_AMONG_TXNS = _logged(
     "snapshots-among-logs",
@@ -51,6 +54,7 @@ SNAPSHOTS_AMONG_TXNS = _logged(
     "zoo.cfg has dataDir and dataLogDir: move snapshot.* from {txns}/version-2 to {data}/version-2, or remove"
     " dataLogDir; then start",
     on_host="mv -n {txns}/version-2/snapshot.* {data}/version-2/",
+    source="recorded from ZooKeeper 3.8.0: logs-folder-has-snapshots.log",
 )
 NO_DATA_DIRECTORY = _logged(
     "no-data-directory",
@@ -59,6 +63,7 @@ NO_DATA_DIRECTORY = _logged(
     "mount the disk of {stores} if it is missing. Otherwise create the directory for the user of ZooKeeper, "
     "and start the member only while the others have a quorum, from which it copies all data",
     on_host="ls -ld {directories}; cat /etc/fstab",
+    source="ZooKeeper 3.8.0, FileTxnSnapLog.java",
 )
 NO_ACCESS = _logged(
     "no-access",
@@ -66,6 +71,7 @@ NO_ACCESS = _logged(
     "ZooKeeper has no access to its files",
     "give its files to the user that runs ZooKeeper (chown -R), then start it",
     on_host="ls -lR {directories} {logs}",
+    source="recorded from ZooKeeper 3.8.0: permission.log",
 )
 MYID_MISSING = _logged(
     "myid-missing",
@@ -73,12 +79,14 @@ MYID_MISSING = _logged(
     "myid is missing",
     "write {myid} to {data}/myid, and start the member",
     command=ROLLOUT,
+    source="recorded from ZooKeeper 3.8.0: myid-missing.log",
 )
 _UNRESOLVED = _logged(
     "name-unresolved",
     r"Address unresolved|UnknownHostException|<unresolved>|UnresolvedAddressException",
     "a host name in a server line cannot be resolved",
     "make each name in the server lines resolvable on this host (getent hosts NAME), then apply chapter 1",
+    source="recorded from ZooKeeper 3.8.0: unresolved.log",
 )
 TOO_MANY_CONNECTIONS = _logged(
     "connections-exhausted",
@@ -86,6 +94,7 @@ TOO_MANY_CONNECTIONS = _logged(
     "a client has as many connections as ZooKeeper allows, and gets no further one",
     "on the host in the evidence, find and restart the process that holds them; or raise maxClientCnxns in zoo.cfg",
     on_host="ss -tnp dport = :{port} or sport = :{port}",
+    source="ZooKeeper 3.4.6, NIOServerCnxnFactory.java",
 )
 
 NOT_STARTING: tuple[KnownCause, ...] = (
@@ -100,6 +109,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "set -Djute.maxbuffer in java.env above that length, the same on every member and on clients that read "
         "it; if it was never set higher, the file is damaged: its name is in the log",
         on_host=_JAVA,
+        source="ZooKeeper 3.4.6, BinaryInputArchive.java",
     ),
     _logged(
         "members-beside-dynamic",
@@ -125,6 +135,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "no server line has its id",
         "let chapter 1 write myid and the server lines, and start the member",
         command=ROLLOUT,
+        source="recorded from ZooKeeper 3.8.0: no-such-id.log",
     ),
     _logged(
         "myid-not-a-number",
@@ -179,6 +190,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "ZooKeeper cannot log in with its JAAS file",
         "check the file that -Djava.security.auth.login.config names in {conf}, and its keytab",
         on_host=_JAVA,
+        source="ZooKeeper 3.4.6, ServerCnxnFactory.java",
     ),
     _logged(
         "metrics-provider",
@@ -192,6 +204,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "another process uses its JMX port",
         "set JMXPORT in {conf}/zookeeper-env.sh to a free port, then start",
         on_host="ss -lntp",
+        source="messages of OpenJDK 8",
     ),
     _logged(
         "foreign-address",
@@ -199,6 +212,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "its own server line has an address that the host does not have",
         "correct the address of {host} in the parameters; chapter 1 then writes it, and starts the member",
         command=ROLLOUT,
+        source="recorded from ZooKeeper 3.8.0: own-address-elsewhere.log",
     ),
     _logged(
         "admin-port-taken",
@@ -206,6 +220,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "the port of the AdminServer is in use",
         "its default (admin.serverPort) is 8080, the same as Marathon's: set admin.enableServer=false in zoo.cfg,"
         " then start",
+        source="ZooKeeper 3.8.0, JettyAdminServer.java",
     ),
     _logged(
         "port-was-taken",
@@ -213,6 +228,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "another process used its port when it started",
         "the port is free now: start the member again",
         command=ROLLOUT,
+        source="recorded from ZooKeeper 3.8.0: port-taken.log",
     ),
     _logged(
         "classes-missing",
@@ -220,6 +236,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "Java does not find ZooKeeper's classes",
         "check that the jars are below zookeeper.home and in its lib directory, and CLASSPATH in zookeeper-env.sh",
         on_host="ls -l {home} {home}/lib",
+        source="messages of OpenJDK 8",
     ),
     *LOGGED_BY_ANY,
     _logged(
@@ -228,6 +245,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "its transaction log cannot be brought to the leader's state",
         "while the others have a quorum, move {stores} aside, then start",
         on_host=_LIST,
+        source="ZooKeeper 3.4.6, Learner.java and FileTxnSnapLog.java",
     ),
     _logged(
         "files-disagree",
@@ -236,12 +254,14 @@ NOT_STARTING: tuple[KnownCause, ...] = (
         "the files on disk do not match each other",
         "copy version-2; then, while the others have a quorum, move {stores} aside, and start",
         on_host=_LIST,
+        source="recorded from ZooKeeper 3.8.0: epochs.log",
     ),
     _logged(
         "zoo-cfg-invalid",
         r"Invalid config, exiting abnormally|ConfigException|Invalid arguments, exiting abnormally",
         "zoo.cfg is invalid",
         "read the error in the log, and correct zoo.cfg",
+        source="recorded from ZooKeeper 3.8.0: bad-server-line.log",
     ),
 )
 """Causes for a member that has ended; the most specific first, because one failure logs several lines."""
@@ -255,6 +275,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "do not remove its data: it has changes that the leader lacks. Find the members that lost their version-2"
         " or were restored; stop the ensemble, start the members with the newest data first, then the others",
         on_host=_LIST,
+        source="ZooKeeper 3.4.6, Follower.java and Learner.java",
     ),
     _UNRESOLVED,
     _logged(
@@ -263,12 +284,14 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "it no longer listens at its election port",
         "check that the port is free and that its server line has an address of the host" + _THEN_RESTART,
         on_host="ss -lntp",
+        source="ZooKeeper 3.4.6, QuorumCnxManager.java",
     ),
     _logged(
         "peer-credentials",
         r"Server failed to authenticate quorum learner|Authentication failed against server addr",
         "the members do not accept each other's credentials",
         "make quorum.auth.* in zoo.cfg and the JAAS files agree on all members" + _THEN_RESTART,
+        source="ZooKeeper 3.8.0, LearnerHandler.java and SaslQuorumAuthLearner.java",
     ),
     _logged(
         "foreign-member",
@@ -276,6 +299,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "a member that is not in its list takes part in the election",
         "stop a former member that still runs; if it is a member, run chapter 1 on all hosts",
         command="runbook plan SITE --chapters 1",
+        source="ZooKeeper 3.4.6, QuorumCnxManager.java",
     ),
     _logged(
         "leader-record-too-long",
@@ -283,6 +307,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "a record of the leader is longer than jute.maxbuffer",
         "set the same -Djute.maxbuffer, above that length, in java.env on all members" + _THEN_RESTART,
         on_host=_JAVA,
+        source="ZooKeeper 3.4.6, BinaryInputArchive.java",
     ),
     _logged(
         "slow-disk",
@@ -290,6 +315,7 @@ NOT_SERVING: tuple[KnownCause, ...] = (
         "its disk is too slow for the time limits of the ensemble",
         "put dataLogDir on a disk of its own, or raise zookeeper.sync_limit and zookeeper.init_limit",
         on_host="df {txns}; cat /proc/loadavg",
+        source="ZooKeeper 3.4.6, FileTxnLog.java",
     ),
     TOO_MANY_CONNECTIONS,
     JAVA_MEMORY,

@@ -21,7 +21,7 @@ NO_QUORUM = KnownCause(
     hint="start the members that are down, and restart none that runs. If enough run, they may be electing a leader: "
     "look again in 20 s",
     command=_VERIFY,
-    source="d2iq-archive/marathon#3725",
+    source=_SOURCE,
     kind=Kind.SYMPTOM,
 )
 SEVERAL_LEADERS = KnownCause(
@@ -29,7 +29,7 @@ SEVERAL_LEADERS = KnownCause(
     "several members lead, so their data diverge",
     hint="compare the server lines of all members; copy each one's version-2 before you restart any",
     command=_VERIFY,
-    source=_SOURCE,
+    source="the modes that the members report",
     kind=Kind.EFFECT,
     basis=Basis.ANSWER,
 )
@@ -38,7 +38,7 @@ STANDALONE = KnownCause(
     "the member runs alone, and gives its clients other data than the ensemble",
     hint="it was started without server lines: let chapter 1 restart it, which loses what was written to it alone",
     command="runbook apply SITE --chapters 1 --hosts {host}",
-    source=_SOURCE,
+    source="ZooKeeper 3.4.6, QuorumPeerMain.java",
     kind=Kind.EFFECT,
 )
 NOT_SERVING = KnownCause(
@@ -46,7 +46,7 @@ NOT_SERVING = KnownCause(
     "ZooKeeper does not serve",
     hint="if it has just started, look again in 20 s; otherwise read its log from 'Reading configuration' on",
     on_host="tail -n 50 {logs}/*zookeeper*",
-    source=_SOURCE,
+    source="ZooKeeper 3.4.6, NIOServerCnxn.java",
     kind=Kind.SYMPTOM,
 )
 OUT_OF_SYNC = KnownCause(
@@ -54,7 +54,7 @@ OUT_OF_SYNC = KnownCause(
     "the leader's followers are not those that serve",
     hint="look again in 20 s; if it lasts, check the load and the disks of the members, and for a former member",
     command=_VERIFY,
-    source=_SOURCE,
+    source="ZooKeeper's Administrator's Guide of 3.4.6, zk_synced_followers",
     kind=Kind.SYMPTOM,
 )
 
