@@ -38,6 +38,8 @@ class PlacedFinding:
             return False  # what still works must not hide a cause that was seen
         if self.area is other.area:
             return self.kind < other.kind
+        if (self.area, other.area, other.kind) == (Area.REGISTRY, Area.APPS, Kind.EFFECT):
+            return other.follows is self.area  # a task needs the registry only for its pull
         if self.finding.subject:
             return self.area in NEEDS_IN_PLACE[other.area]
         return self.area in NEEDS_AS_A_WHOLE.get(other.area, ())

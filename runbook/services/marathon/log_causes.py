@@ -67,7 +67,7 @@ OF_MARATHON = (
         command="runbook operate cluster_check SITE --mode verify",
         source="ZooKeeper's Administrator's Guide, jute.maxbuffer",
         pattern=re.compile(
-            r"Len error|Packet len\d* is out of range|jute\.maxbuffer|(?:ConnectionLoss|store).{0,200}group:root"
+            r"Len error|Packet len ?\d* is out of range|jute\.maxbuffer|(?:ConnectionLoss|store).{0,200}group:root"
         ),
     ),
     KnownCause(

@@ -53,7 +53,7 @@ IMAGE_MISSING = _revealed(
     "image-missing",
     "the image is not in the registry",
     rf"{_PULL}.*(?:not found|manifest unknown|does not exist)",
-    "push the image {image}, or correct its name in {app}",
+    "push the image {image}, or correct its name in {app}; old versions of Docker also report missing credentials so",
     "mesosphere-backup/multiverse#93",
     follows=Area.REGISTRY,
 )
@@ -87,7 +87,7 @@ REVEALED = (
     _revealed(
         "starts-too-slowly",
         "the task did not start in time, usually because of a slow pull",
-        r"because it did not register within|Failed to launch container: discarded",
+        r"(?:because it|Executor) did not register within|Failed to launch container: discarded",
         "run `docker pull {image}` on {host} in advance, or raise mesos.slave.executor_registration_timeout and apply "
         "chapter 3",
         "Mesos 0.28.0, src/slave/slave.cpp",

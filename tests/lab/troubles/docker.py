@@ -37,7 +37,6 @@ TROUBLES = [
         undo=on(HOST, put_back(SETTINGS, RESTART)),
         cause="docker.settings-invalid",
         mentions=SETTINGS,
-        daily=True,
         after=Choice("the settings that Docker needs again", on(HOST, put_back(SETTINGS, RESTART))),
     ),
     Trouble(
@@ -49,7 +48,6 @@ TROUBLES = [
         cause="docker.chains-gone",
         mentions="DOCKER",
         after=Choice("that the containers of the host may end", on(HOST, RESTART)),
-        daily=True,
     ),
     Trouble(
         name="docker-hangs",
@@ -59,7 +57,6 @@ TROUBLES = [
         undo=on(HOST, SIGNAL.format("CONT")),
         cause="daemon.suspended",
         mentions="docker",
-        daily=True,
     ),
     Trouble(
         name="orphaned-container",
@@ -91,6 +88,5 @@ TROUBLES = [
         cause="mysql.data-denied",
         mentions=MYSQL,
         subject="/mysql",
-        daily=True,
     ),
 ]

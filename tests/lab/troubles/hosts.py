@@ -70,7 +70,6 @@ TROUBLES = [
         undo=on(HOST, real_disk(WORK)),
         cause="host.disk-full",
         mentions="sandbox",
-        daily=True,
         after=Choice("which sandbox can go", on(HOST, f"rm -r {OLD_RUN}")),
     ),
     Trouble(
@@ -112,7 +111,6 @@ TROUBLES = [
         undo=on(HOST, STOP, real_disk(DATA), START),
         cause="host.disk-full",
         mentions="snapshot",
-        daily=True,
         after=Choice("which snapshot can go; the lab has no zkCleanup.sh", on(HOST, f"rm {DATA}/version-2/snapshot.1")),
     ),
     Trouble(
@@ -154,7 +152,6 @@ TROUBLES = [
         undo=on(HOST, real_disk(WORK)),
         cause="host.inodes-full",
         mentions=WORK,
-        daily=True,
         after=Choice("which files can go", on(HOST, f"rm -r {OLD_RUN}")),
     ),
     Trouble(

@@ -1,0 +1,59 @@
+"""A healthy host shows no sign, so that `status` stays quick. Each fault that `ok` covers shows one."""
+
+from pathlib import Path
+
+import pytest
+from model_cluster import ModelCluster
+from model_docker import running_docker, silenced
+from model_system import with_system
+
+from runbook.facts.containers import ListedContainer, RunningContainers
+from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.firewall import NatRules
+from runbook.facts.names import Interfaces
+from runbook.facts.replies import HttpReply, Reply
+from runbook.services.overview.glance import is_suspect, signs
+from runbook.site import Site
+
+SITE = Site.parse("name: x\nhosts: [{name: node1, address: 192.0.2.1, roles: [docker, registry]}]", Path("x.yml"))
+
+
+def healthy():
+    host = with_system(running_docker(f"/usr/bin/dockerd --insecure-registry {SITE.registry_address}"))
+    host.given |= {HttpReply: Reply("HTTP/1.0 200 OK"), NatRules: None, Interfaces: (("docker0", "172.17.0.1"),)}
+    host.write("/proc/meminfo", "MemTotal: 1000 kB\nMemFree: 500 kB\nCached: 1 kB\n")
+    return host.write("/proc/net/dev", "docker0: 0").mkdir(SITE.registry.data_dir)
+
+
+def having(fact, value):
+    host = healthy()
+    host.given[fact] = value
+    return host
+
+
+def test_a_healthy_host_shows_no_sign():
+    assert list(signs(ModelCluster(SITE, {"node1": healthy()}), "node1")) == []
+
+
+@pytest.mark.parametrize(
+    ("host", "words"),
+    [
+        (having(Disk, DiskSpace("/", "xfs", 1 << 30, 1 << 30, 0)), "a disk is full"),
+        (having(Interfaces, ()), "bridge"),
+        (having(HttpReply, Reply(error="No route to host")), "No route to host"),
+        (having(RunningContainers, (ListedContainer("a", "a", "", "", "", "Up (Paused)", ""),)), "paused"),
+        (healthy().write("/proc/mounts", "/dev/sda1 / xfs ro 0 0\n"), "read-only"),
+        (healthy().write("/proc/sys/net/ipv4/ip_forward", "0\n"), "does not forward"),
+        (healthy().run(40, "mysqld", state="T"), "suspended"),
+        (healthy().run(40, "mesos-slave", "--ip=172.17.0.1"), "another address"),
+        (healthy().run(7, "/usr/bin/dockerd"), "do not name the registry"),
+        (healthy().mkdir(SITE.registry.data_dir, 0o500), "closed to its owner"),
+    ],
+)
+def test_a_fault_shows_its_sign(host, words):
+    (sign,) = signs(ModelCluster(SITE, {"node1": host}), "node1")
+    assert words in sign
+
+
+def test_what_is_unknown_makes_a_host_suspect():
+    assert is_suspect(ModelCluster(SITE, {"node1": silenced(healthy())}), "node1")
