@@ -10,7 +10,7 @@ from runbook.facts.logs import SYSTEM_LOGS
 from runbook.facts.system import Platform
 from runbook.findings import Finding
 
-_UNIT = r"([\w@.-]+)"
+_UNIT = r"([\w@.-]*\w)"
 _LOGS = " ".join(SYSTEM_LOGS)
 _WITHOUT_SYSTEMD = {
     rf"systemctl (?:reset-failed {_UNIT}|start docker\.socket) && ": "",

@@ -75,7 +75,10 @@ def worsened(site: Site, before: Mapping[str, str], *, may_reduce: bool) -> tupl
         return further and not may_reduce and earlier != Severity.UNKNOWN
 
     def lines() -> tuple[str, ...]:
-        parts = filter(is_worse, ClusterStatus.ask(site).parts)
-        return tuple(f"{part.part} is worse than before: {part.summary}" for part in parts)
+        result = ClusterStatus.ask(site)
+        worse = [f"{part.part} is worse than before: {part.summary}" for part in filter(is_worse, result.parts)]
+        if "hosts" in before and all(part.part != "hosts" for part in result.parts):
+            worse.append(f"the hosts can no longer be read: {'; '.join(result.not_seen)}")
+        return tuple(worse)
 
     return poll(lines, until=lambda worse: not worse, seconds=SETTLING, interval=2.0)

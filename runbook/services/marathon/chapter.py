@@ -46,6 +46,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
+from runbook.site.as_found import found_flags
 from runbook.steps import Rpm, saved
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
@@ -185,15 +186,21 @@ class MarathonChapter(ChapterWithApps):
             by_host(lambda host, flags: self._start_steps(host, flags, upgrade, host.name in awaiting)),
             deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             before=self._may_start,
-            until=lambda host: self._instances().is_back(host.name),
-            all_well=lambda hosts: self._instances().are_back(hosts),
+            until=lambda host: self._restarted().is_back(host.name),
+            all_well=lambda hosts: self._restarted().are_back(hosts),
             order=lambda hosts: self._instances().order(hosts),
             name="service marathon start",
             patience=90.0,
         )
 
     def _may_start(self, host: HostParameters) -> CheckOutcome:
-        return can_spare(self.members, host, self._instances())
+        return can_spare(self.members, host, self._restarted())
+
+    def _restarted(self) -> Instances:
+        """Ask the instances during section 4.2, which may be about to correct the hostname of their leader."""
+        selected = [host.name for host in self.members.managed().selected()]
+        renamable = [name for name in selected if "hostname" not in found_flags(self.site, name, "marathon")]
+        return Instances.ask(self.site, renamable=renamable)
 
     @section("4.2 leader", "One instance leads")
     def one_leader(self) -> CheckResult:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -122,8 +122,13 @@ def _as_asked(site: Site, views: Mapping[str, InstanceView], announced: str) -> 
     return announced
 
 
-def _misled(site: Site, views: Mapping[str, InstanceView], members: Sequence[MarathonMember]) -> Iterator[str]:
+def _misled(
+    site: Site, views: Mapping[str, InstanceView], members: Sequence[MarathonMember], renamable: Collection[str]
+) -> Iterator[str]:
     """Yield the standbys that stand for election by their address, but do not find the leader by its name."""
+    leaders = [host for host, view in views.items() if view.problem is None and view.leader == view.address]
+    if set(leaders).isdisjoint(renamable):
+        return
     candidates = {member.address for member in members[1:]}
     for host, view in views.items():
         if view.address not in candidates or view.error is None or view.error.answer is None or view.silent:
@@ -149,17 +154,18 @@ class Instances:
     misled: tuple[str, ...] = ()
 
     @classmethod
-    def ask(cls, site: Site, *, ask_zookeeper: bool = True) -> Instances:
+    def ask(cls, site: Site, *, ask_zookeeper: bool = True, renamable: Collection[str] = ()) -> Instances:
         """Ask every instance and ZooKeeper. Raises ServiceError if ZooKeeper does not answer.
 
         Without `ask_zookeeper`, ZooKeeper is asked only if an instance answers: before the first rollout it may not run
         yet, and the attempt would take ten seconds.
+        `renamable`: the hosts whose hostname the caller would correct. Only under such a leader is a standby `misled`.
         """
         with Marathon.of(site) as marathon:
             views = {view.name: view for view in views_of(site, marathon)}
         answered = any(view.problem is None for view in views.values())
         path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
-        misled = tuple(_misled(site, views, members))
+        misled = tuple(_misled(site, views, members, renamable))
         members = tuple(replace(member, address=_as_asked(site, views, member.address)) for member in members)
         return cls(views, members, path, site.marathon.version, misled)
 
@@ -210,7 +216,7 @@ class Instances:
             return CheckOutcome(True, f"no other instance depends on {host}")
         if others:
             return CheckOutcome(True, f"{', '.join(others)} answer")
-        if self.misled:
+        if self.misled and not view.silent:
             return CheckOutcome(True, f"{', '.join(self.misled)} can take over, but cannot resolve the leader's name")
         if view.silent:
             hint = f"{_CHECK_ACCESS}; if the instance hangs, run systemctl stop marathon on {host}"
@@ -358,7 +364,7 @@ def join_times(site: Site) -> dict[str, float | None]:
 def can_spare(hosts: Hosts, host: HostParameters, instances: Instances | None = None) -> CheckOutcome:
     """Check that another instance can take over from the one on `host`. `hosts`: all with the role."""
     instances = instances or Instances.ask(hosts.site)
-    running = hosts.only(*(member.name for member in hosts if member.name in instances.answering))
+    running = hosts.only(*instances.answering, *instances.misled)
     if instances.leader == host.name:
         successors = stalls.none_stalled(running, lambda: join_times(hosts.site))
         if not successors.holds:

@@ -121,6 +121,10 @@ def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
     sections = [item for item in compared_sections(cluster.site, hosts, {}) if comparison.part in item.areas]
     if not sections:
         comparison.not_compared.append("the parameters do not declare its image")
+    if comparison.part is Area.MYSQL:
+        comparison.not_compared.append("its image and password files; `verify` compares them")
+    if comparison.part in (Area.DOCKER, Area.REGISTRY) and cluster.site.registry.security == "tls":
+        comparison.not_compared.append("the registry's certificates and users; `verify` compares them")
     for section in sections:
         for result in section.compare():
             summary = result.summary.partition("\n")[0]

@@ -32,7 +32,7 @@ def _details(comparison: Comparison) -> Iterator[str]:
     if comparison.differences:
         yield plural(len(comparison.differences), "difference")
     elif comparison.not_compared:
-        yield "unknown"
+        yield "not fully compared"
     else:
         yield "no difference"
     for difference in comparison.differences[:STEPS]:

@@ -73,7 +73,7 @@ def is_suspect(cluster: ClusterReading, name: str) -> bool:
     """Return whether a host shows a sign of a fault, or leaves a question open. Raises nothing."""
     try:
         return any(signs(cluster, name))
-    except (RunbookError, LookupError, ValueError):  # the rules report what is unknown or malformed
+    except (RunbookError, OSError, LookupError, ValueError):  # the rules report what is unknown or malformed
         return True
 
 
@@ -121,7 +121,9 @@ def _directories(site: Site, name: str) -> Iterator[str]:
     if "zookeeper" in roles:
         yield f"{site.zookeeper.data_dir}/version-2"
     if volume := mysql_directory(site, name):
-        yield volume
+        yield from (volume, f"{volume}/mysql")
+        if site.mysql.database:
+            yield f"{volume}/{site.mysql.database}"
 
 
 def _authority(site: Site) -> str:
@@ -154,7 +156,7 @@ def _of_directories(site: Site, host: HostFacts) -> Iterator[str]:
         directory = host.value(PathStatus(path))
         if directory is None or directory.mode & 0o700 != 0o700:
             yield f"{path} is missing, or closed to its owner"
-        elif path == site.mysql.volume and directory.uid == 0:
+        elif site.mysql.volume and path.startswith(site.mysql.volume) and directory.uid == 0:
             yield f"{path} belongs to root"
 
 
@@ -170,7 +172,11 @@ def _of_docker(cluster: ClusterReading, host: HostFacts) -> Iterator[str]:
 
 def _of_trust(site: Site, host: HostFacts) -> Iterator[str]:
     address = site.registry_address
-    if address is None or text_of(host, _authority(site)):
+    if address is None:
+        return
+    if site.registry.security == "tls" and site.registry.tls:
+        if text_of(host, _authority(site)) != site.registry.tls.ca.read_text():
+            yield "Docker lacks the registry's CA"
         return
     reported = host.need(DockerInfo()).insecure_registries
     if reported is None:  # before Docker 1.12

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from runbook.causes import ClusterReading, Kind
-from runbook.errors import EndpointTimeout, SecretError, ServiceError, TunnelFailed
+from runbook.errors import EndpointTimeout, SecretError, ServiceError
 from runbook.findings import Severity
 from runbook.secrets import mask
 from runbook.services.marathon.apps import app_id
@@ -33,8 +33,8 @@ def ask_mysql(cluster: ClusterReading) -> Iterator[PartStatus]:
     else:
         try:
             yield mysql_status(name, server_state(cluster))
-        except (SecretError, TunnelFailed) as error:
-            # A connection without a login counts towards max_connect_errors, and could get this machine blocked.
+        except (SecretError, ServiceError) as error:
+            # Without a password, not even the greeting is read: that would count towards max_connect_errors.
             yield _not_seen(error.message)
 
 
@@ -55,4 +55,4 @@ def mysql_status(name: str, state: ServerState) -> PartStatus:
 
 
 def _not_seen(reason: str) -> PartStatus:
-    return PartStatus(MYSQL, Severity.UNKNOWN, f"no login was tried: {mask(reason)}", {}, is_seen=False)
+    return PartStatus(MYSQL, Severity.UNKNOWN, f"not seen: {mask(reason)}", {}, is_seen=False)

@@ -27,7 +27,7 @@ from runbook.services.registry_web.rules import web_ui
 from runbook.services.zookeeper.rules import data as zookeeper_data
 from runbook.services.zookeeper.rules import load as zookeeper_load
 from runbook.site import Site
-from runbook.site.as_found import TRUST, found_on
+from runbook.site.as_found import TRUST, flag_entry, found_on
 
 VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
     "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit),
@@ -47,6 +47,13 @@ VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
 
 _MAY_BE_OVER = {cause.id for cause in registry.OF_STORAGE}
 """The registry's log shows a failed push until one succeeds, which may be weeks after the repair."""
+
+_AS_FOUND = {
+    registry_clients.UNTRUSTED.id: (TRUST,),
+    mesos.QUORUM.id: (flag_entry("mesos_master", "quorum"),),
+    mesos.FOREIGN_IP.id: (flag_entry("mesos_master", "ip"), flag_entry("mesos_slave", "ip")),
+}
+"""The entries with which a working cluster was adopted despite a cause. The daily check still reports it."""
 
 
 def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, list[Finding]], list[Finding]]:
@@ -69,6 +76,5 @@ def _faults(site: Site, diagnosis: Diagnosis) -> Iterator[Finding]:
             continue
         if _is_gap(finding) or finding.id in _MAY_BE_OVER:
             continue
-        if finding.id == registry_clients.UNTRUSTED.id and TRUST in found_on(site, finding.subject):
-            continue  # it was adopted like that
-        yield finding
+        if found_on(site, finding.subject).keys().isdisjoint(_AS_FOUND.get(finding.id, ())):
+            yield finding

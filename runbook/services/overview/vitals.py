@@ -66,9 +66,11 @@ class Vitals:
 
     def _with_faults(self, part: PartStatus) -> PartStatus:
         titles = list(dict.fromkeys(finding.title for finding in self.faults.get(part.part, ())))
-        if not titles or part.is_unwell:
+        if not titles:
             return part
         summary = f"{part.summary}; {first(titles, 1)}"
+        if part.is_unwell:
+            return replace(part, summary=summary)
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
 
 

@@ -74,7 +74,7 @@ def test_status_and_the_daily_check_notice_a_read_only_registry(binary: Path, tm
             name: test
             hosts: [{{name: node1, address: 127.0.0.1, roles: [docker, registry]}}]
             open_ports: 1-65535
-            ssh: {{tunnel: never}}
+            ssh: {{tunnel: never, port: 1}}
             registry: {{port: {registry.url.rpartition(":")[2]}}}
         """
         site = Site.parse(parameters, tmp_path / "site.yml")

@@ -14,10 +14,20 @@ from typing import NamedTuple
 from pymysql.constants import ER
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
+from runbook.causes.gaps import Obstacle, note
 from runbook.causes.rule import CannotTell
-from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError, StatementRefused
-from runbook.facts import Unknown
+from runbook.errors import (
+    ConnectionCut,
+    EndpointUnreachable,
+    LoginRefused,
+    NotFound,
+    NotReady,
+    ServiceError,
+    StatementRefused,
+)
+from runbook.facts import Found, Unknown
 from runbook.facts.containers import AllContainers
+from runbook.facts.reaching import ConnectionFault
 from runbook.findings import Finding, Severity
 from runbook.remote.presence import failed_tunnel
 from runbook.services.common.rules.network import BLOCKED
@@ -158,7 +168,10 @@ def published_port(cluster: ClusterReading) -> int | None:
 
 @question
 def server_state(cluster: ClusterReading) -> ServerState:
-    """Log in as root and as the app's user. That needs no SSH. Raises SecretError, TunnelFailed and CannotTell."""
+    """Log in as root and as the app's user. That needs no SSH.
+
+    Raises SecretError, CannotTell without a port, and ServiceError if only this machine is known to be kept out.
+    """
     site, port = cluster.site, published_port(cluster)
     if port is None:
         raise CannotTell
@@ -166,9 +179,22 @@ def server_state(cluster: ClusterReading) -> ServerState:
     server = MySqlServer(host.address, port, app_id(site.mysql.app), cluster.patience or ANSWER_TIMEOUT)
     state = ask(server, Account.root(site), Account.of_app(site), site.mysql.database)
     for error in state.errors:
-        if tunnel := failed_tunnel(error):
-            raise tunnel
+        if _keeps_out_this_machine(cluster, error, port):
+            note(Area.MYSQL, host.name, error, Obstacle.BARRED)
+            raise error
     return state
+
+
+def _keeps_out_this_machine(cluster: ClusterReading, error: ServiceError, port: int) -> bool:
+    """Return whether an error shows no more than that. Firewalls and grants often admit only the hosts of apps."""
+    if failed_tunnel(error) or _has_number(error, ER.HOST_NOT_PRIVILEGED):
+        return True
+    has_connected = not isinstance(error, EndpointUnreachable) and not isinstance(error.__cause__, TimeoutError)
+    if has_connected:
+        return False
+    own = data_host(cluster.site)
+    witness = next((host for host in cluster.site.having("mesos_slave") if host.name != own.name), own)
+    return not isinstance(cluster.host(witness.name)[ConnectionFault(own.address, port)], Found)
 
 
 def ask(server: MySqlServer, root: Account, user: Account, database: str | None) -> ServerState:

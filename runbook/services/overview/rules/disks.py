@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
 from runbook.causes.thresholds import share_of
-from runbook.facts import Found, HostFacts
+from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.disks import Disk, DiskSpace, QuickUsage
 from runbook.facts.files import text_of
 from runbook.findings import Finding, Severity
@@ -68,6 +68,14 @@ READ_ONLY = KnownCause(
     "further. Only then run `mount -o remount,rw {mount}`",
     on_host="dmesg | tail -n 50",
     source="ext4(5), errors=remount-ro",
+)
+HANGS = KnownCause(
+    "host.disk-hangs",
+    "a filesystem does not answer",
+    hint="check its disk or its NFS server. Restart nothing that uses it: the process would hang too",
+    on_host="cat /proc/mounts; dmesg | tail -n 50",
+    source="df answers for /, but not for a directory in use",
+    kind=Kind.EFFECT,
 )
 NOT_MOUNTED = KnownCause(
     "host.not-mounted",
@@ -141,10 +149,16 @@ def used_disks(site: Site, host: HostFacts) -> list[UsedDisk]:
     return list(disks.values())
 
 
-@host_rule(Area.HOST, "disks that answer")
+@host_rule(Area.HOST, "disks that answer", HANGS)
 def known_disks(cluster: ClusterReading, host: HostFacts) -> list[Finding]:
-    """Fail if a disk is unknown, as on a dead NFS server. The other rules then still judge the others."""
-    host.existing(map(Disk, written_directories(cluster.site, host)))
+    """Find a disk that hangs, as on a dead NFS server, and fail if one is unknown. The other rules judge the rest."""
+    directories = written_directories(cluster.site, host)
+    host.load(map(Disk, directories))
+    for path, content in directories.items():
+        answer = host[Disk(path)]
+        if isinstance(answer, Unknown) and answer.has_hung and isinstance(host[Disk("/")], Found):
+            return [HANGS.finding(host.name, f"{path}, with {content.name}: {answer}")]
+    host.existing(map(Disk, directories))
     return []
 
 

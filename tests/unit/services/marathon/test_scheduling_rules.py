@@ -397,7 +397,8 @@ def test_chapter_4_corrects_the_names_that_the_rule_reports(
         MarathonMember(znode="member_1", sequence=1, address="m1:8080"),
         MarathonMember(znode="member_2", sequence=2, address="node2:8080"),
     )
-    asked = Instances(views, members, misled=tuple(_misled(SITE, views, members)))
+    assert list(_misled(SITE, views, members, renamable=["node2"])) == []
+    asked = Instances(views, members, misled=tuple(_misled(SITE, views, members, renamable=["node1"])))
     assert (asked.is_back("node2").holds, asked.can_spare("node1").holds) == (is_wrong, is_wrong)
 
 

@@ -62,7 +62,7 @@ def test_a_part_that_is_well_is_not_compared():
 
 def test_what_could_not_be_read_is_not_called_equal():
     lines = list(comparison_lines([compared(Unknown("stat hangs"))["node2"]]))
-    assert lines[1] == "  node2 (ZooKeeper): unknown"
+    assert lines[1] == "  node2 (ZooKeeper): not fully compared"
     assert "stat hangs" in lines[2]
 
 

@@ -1,15 +1,18 @@
 """`ok` means that a service can do its job, and what `status` could not see changes no verdict."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from model_cluster import ModelCluster
 from model_docker import running_docker
+from model_host import ModelHost
 from model_system import with_system
 
 from runbook.errors import (
     AuthenticationRefused,
     EndpointTimeout,
+    EndpointUnreachable,
     HostUnreachable,
     LoginRefused,
     NotReady,
@@ -18,8 +21,10 @@ from runbook.errors import (
 )
 from runbook.facts import Unknown
 from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.reaching import ConnectionFault
 from runbook.findings import Severity
 from runbook.services.marathon.questions import listed_apps
+from runbook.services.mysql.rules import clients
 from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
 from runbook.services.overview.mysql_row import ask_mysql
 from runbook.services.overview.status import ClusterStatus, PartStatus
@@ -57,14 +62,24 @@ def with_mysql(state=None, network="BRIDGE", started="2016-08-03T07:33:00Z"):
         (ServerState((EndpointTimeout("no answer in time"),)), "unknown", "does not answer"),
         (ServerState((LoginRefused("denied (1045)"),)), "unknown", "refuses the passwords"),
         (ServerState(root_refusal=LoginRefused("denied (1045)")), "ok", "locks and read_only were not checked"),
-        (SecretError("MYSQL_PW is not set"), "ok", "no login was tried"),
-        (TunnelFailed("SSH is closed"), "ok", "no login was tried: SSH is closed"),
+        (SecretError("MYSQL_PW is not set"), "ok", "not seen"),
+        (TunnelFailed("SSH is closed"), "ok", "not seen: SSH is closed"),
     ],
 )
 def test_mysql_is_judged_by_a_login(state, verdict, words):
     (row,) = ask_mysql(with_mysql(state))
     assert words in row.summary
     assert ClusterStatus("x", (WELL, row)).state == verdict
+
+
+@pytest.mark.parametrize(("fault", "verdict"), [(None, "ok"), (Unknown("no SSH"), "ok"), ("refused", "problem")])
+def test_a_closed_port_counts_only_if_a_host_of_the_cluster_meets_it_too(fault, verdict, monkeypatch):
+    monkeypatch.setattr(clients, "Account", Mock())
+    monkeypatch.setattr(clients, "ask", lambda *_: ServerState((EndpointUnreachable("refused"),)))
+    cluster = with_mysql()
+    cluster.derived.add(server_state.__wrapped__)
+    cluster.models["node1"] = ModelHost(given={ConnectionFault: fault})
+    assert ClusterStatus("x", (WELL, *ask_mysql(cluster))).state == verdict
 
 
 def test_mysql_without_a_running_task_is_a_problem():
@@ -95,6 +110,12 @@ def test_a_fault_of_a_host_is_a_warning_although_all_services_answer():
     assert ClusterStatus("x", parts).exit_status == 3
     assert parts[-1].ill == {"node2": "troubled"}
     assert "node2: a filesystem is mounted read-only" in parts[-1].summary
+
+
+def test_a_disk_that_hangs_is_a_fault():
+    host = machine()
+    host.given[Disk("/var/lib/docker")] = Unknown("df did not answer within 5 s", has_hung=True)
+    assert [finding.id for finding in vitals_of(host).faults["hosts"]] == ["host.disk-hangs"]
 
 
 def test_a_risk_is_left_to_the_daily_check():
