@@ -30,7 +30,9 @@ def with_large_files(finding: Finding, host: HostFacts, space: DiskSpace, conten
         return finding
     sizes = {path: taken for path, taken in answer.value.items() if taken >= least}  # a sparse file is only long
     largest = sorted(sizes, key=sizes.__getitem__, reverse=True)[:NAMED]
-    for path in largest[:1]:  # emptying a smaller log would lose its lines, and leave the cause
+    for path in largest:  # the sandbox has a copy of the log, which may be the larger one
+        if sizes[path] < sizes[largest[0]] / 2:
+            break  # emptying it would lose its lines, and leave the cause
         log = re.fullmatch(r"(.*)/([0-9a-f]{64})/\2-json\.log", path)
         if log and log[1] in of_docker:
             return _of_log(finding, path, sizes[path], _owner(host, log[2]))
