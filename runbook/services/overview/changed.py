@@ -34,7 +34,7 @@ from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 COMPARED = 5
 """The most hosts of one area that are compared, and the most apps."""
 
-_ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=info")
+_ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=(?:info|warn)")
 _DAEMONS: Mapping[Area, type[HostDaemon]] = {
     kind.area: kind for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
 }
@@ -64,12 +64,18 @@ def compare_unwell(cluster: ClusterReading, parts: Sequence[PartStatus], diagnos
     """Compare the suspects among the unwell parts with the parameters. Changes nothing, and raises nothing."""
     if {finding.id for finding in diagnosis.roots} == {NO_ACCESS_ID}:
         parts = [part for part in parts if part.state is not Severity.UNKNOWN]  # nothing shows that these are unwell
-    suspects = (suspect for part in parts if part.is_unwell for suspect in _suspects(cluster, part, diagnosis))
-    return run_concurrently(partial(_compared, cluster), dict.fromkeys(suspects))
+    unwell = [part for part in parts if part.is_unwell and part.members]  # without members, it could not be asked
+    suspects = (suspect for part in unwell for suspect in _suspects(cluster, part, diagnosis))
+    comparisons = run_concurrently(partial(_compared, cluster), dict.fromkeys(suspects))
+    ill = {(part.part, name) for part in unwell for name in part.ill}
+    for comparison in comparisons:
+        if diagnosis.has_cause and not comparison.differences and (comparison.part, comparison.subject) not in ill:
+            comparison.last_error = ""  # a program that works logs errors too
+    return comparisons
 
 
 def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -> Iterator[tuple[Area, str]]:
-    """Yield the members of a part that are ill or have a finding. Without a root cause, add what they depend on."""
+    """Yield the members of a part that are ill or have a finding. The less is known, the more others follow."""
     site, area = cluster.site, Area(part.part)
     named = [*part.ill, *(name for finding in diagnosis.roots for name in (finding.subject, *finding.involves))]
     declared = set(map(app_id, declared_instances(site)))
@@ -77,8 +83,10 @@ def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -
         yield Area.APPS, app
     has_root_cause = any(map(_is_root_cause, diagnosis.roots))
     areas: list[Area] = [Area.DOCKER if area is Area.HOST else area]
-    if not has_root_cause:
+    if not diagnosis.has_cause:
         areas += NEEDS_IN_PLACE[area]
+    elif area is Area.APPS and not has_root_cause:
+        areas.append(Area.SLAVES)  # their attributes and resources decide whether a task fits
     for other in areas:
         names = [name for name in _hosts_of(cluster, other) if name not in diagnosis.without_login]
         if has_root_cause:

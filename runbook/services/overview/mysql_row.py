@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from runbook.causes import ClusterReading, Kind
 from runbook.errors import EndpointTimeout, SecretError, ServiceError
 from runbook.findings import Severity
-from runbook.secrets import mask
+from runbook.secrets import mask_message
 from runbook.services.marathon.apps import app_id
 from runbook.services.mysql.rules.clients import PASSWORD, ServerState, judge, published_port, server_state
 from runbook.services.mysql.rules.server import deployed
@@ -55,4 +55,4 @@ def mysql_status(name: str, state: ServerState) -> PartStatus:
 
 
 def _not_seen(reason: str) -> PartStatus:
-    return PartStatus(MYSQL, Severity.UNKNOWN, f"not seen: {mask(reason)}", {}, is_seen=False)
+    return PartStatus(MYSQL, Severity.UNKNOWN, f"not seen: {mask_message(reason)}", {}, is_seen=False)

@@ -68,7 +68,9 @@ class Vitals:
         titles = list(dict.fromkeys(finding.title for finding in self.faults.get(part.part, ())))
         if not titles:
             return part
-        summary = f"{part.summary}; {first(titles, 1)}"
+        summary = f"{part.summary}; {titles[0]}"
+        if further := titles[1:]:
+            summary += f" (and {len(further)} more)"
         if part.is_unwell:
             return replace(part, summary=summary)
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)

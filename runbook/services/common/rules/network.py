@@ -6,7 +6,7 @@ Only a connection that fails is evidence. The rules of both hosts then tell why 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from runbook.causes import Kind, KnownCause
@@ -81,7 +81,7 @@ def reachable(daemon: HostDaemon) -> Iterator[Finding]:
 
 
 def obstacles(
-    daemon: HostDaemon, ports: Iterable[int], callers: Sequence[Role], *, only_filtered: bool = False
+    daemon: HostDaemon, ports: Sequence[int], callers: Sequence[Role], *, only_filtered: bool = False
 ) -> Iterator[Finding]:
     """Yield why hosts with the roles `callers` cannot connect to those of `ports` at which a daemon listens.
 
@@ -91,6 +91,10 @@ def obstacles(
     connections = list(_connections(daemon, [port for port in ports if port in listened], callers))
     if only_filtered:
         connections = [connection for connection in connections if any(connection.blocking_rules())]
+    elif connections:
+        # ZooKeeper opens its quorum port only as the leader, which it cannot stay while that port is blocked.
+        later = _connections(daemon, [port for port in ports if port not in listened], callers)
+        connections += [connection for connection in later if any(connection.blocking_rules())]
     for caller in dict.fromkeys(connection.caller for connection in connections):
         caller.load(connection.attempt for connection in connections if connection.caller is caller)
     failing = [connection for connection in connections if connection.error]

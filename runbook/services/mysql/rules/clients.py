@@ -6,7 +6,7 @@ Nothing is written.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import NamedTuple
@@ -49,6 +49,7 @@ _CLIENTS = """\
 SELECT id, user, host, command, time, IFNULL(state, '') FROM information_schema.processlist
 WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Binlog Dump%'"""
 _IN_USE = "SHOW OPEN TABLES WHERE in_use > 0"
+_TRANSACTIONS = "SELECT trx_mysql_thread_id, trx_state FROM information_schema.innodb_trx WHERE trx_rows_locked > 0"
 _WOULD_WRITE = "SELECT 1 FROM mysql.db LIMIT 0 FOR UPDATE"
 """It needs what any write needs from a global read lock, and touches no row."""
 
@@ -227,8 +228,27 @@ def _state_of(session: MySqlSession) -> ServerState:
         lock = f"{first(sorted(map('.'.join, in_use)), 3)} in use, although no client reads or writes"
     elif _has_read_lock(session):
         lock = "the whole server is locked, as by FLUSH TABLES WITH READ LOCK"
+    else:
+        lock = row_lock(clients, {row[0]: row[1] for row in session.rows(_TRANSACTIONS)})
     is_read_only = str(read_only) not in ("0", "OFF")
     return ServerState((), clients, limit, is_read_only and not _is_replica(session), lock)
+
+
+def row_lock(clients: Sequence[ListedClient], transactions: Mapping[int, str]) -> str:
+    """Describe clients that wait for rows beside a forgotten transaction; empty if there are none.
+
+    `transactions`: the state of each that locks rows, by the id of its client.
+    """
+    locking = [client for client in clients if client.id in transactions]
+    waiting = [client for client in locking if transactions[client.id] == "LOCK WAIT" and client.seconds > 1]
+    idle = [client for client in locking if client.command == "Sleep" and client.seconds >= LONG]
+    if not waiting or not idle:
+        return ""
+    holder = max(idle, key=lambda client: client.seconds)
+    return (
+        f"{plural(len(waiting), 'client')} waiting for rows, while the transaction of connection {holder.id} "
+        f"has been idle for {holder.seconds} s"
+    )
 
 
 def _are_idle(clients: Sequence[ListedClient]) -> bool:

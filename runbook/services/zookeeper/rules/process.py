@@ -71,7 +71,12 @@ def pid_file_of(member: ZooKeeperDaemon) -> Iterator[Finding]:
         )
         yield member.then_start(member.finding(PID_REUSED, evidence, path=path), f"rm {shlex.quote(path)}")
     elif member.process is not None and not member.start_command:
-        state = "does not exist" if pid is None else f"contains {pid or 'nothing'}, which is gone"
+        if pid is None:
+            state = "does not exist"
+        elif pid:
+            state = f"contains {pid}, which is gone"
+        else:
+            state = "is empty"
         evidence = (
             f"process {member.process.pid} is ZooKeeper, and {path} {state}: zkServer.sh cannot stop it, and would "
             "start a second one"

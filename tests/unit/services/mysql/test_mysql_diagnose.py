@@ -217,6 +217,15 @@ def test_a_server_that_is_paused_or_suspended_is_not_awaited() -> None:
         assert found(clients.serves, host) == []
 
 
+@pytest.mark.parametrize(
+    ("idle_for", "state", "is_locked"), [(60, "LOCK WAIT", True), (1, "LOCK WAIT", False), (60, "RUNNING", False)]
+)
+def test_a_forgotten_transaction_counts_only_while_a_client_waits(idle_for: int, state: str, is_locked: bool) -> None:
+    holder = ListedClient(7, "shop", "10.0.0.2:4000", "Sleep", idle_for, "")
+    writer = ListedClient(9, "shop", "10.0.0.2:4001", "Query", 3, "updating")
+    assert ("connection 7" in clients.row_lock([holder, writer], {7: "RUNNING", 9: state})) == is_locked
+
+
 def test_a_holder_is_ended_only_if_no_other_client_can_be_meant() -> None:
     idle = [ListedClient(number, "shop", "10.0.0.2:4000", "Sleep", 60, "") for number in (7, 8)]
     waiting = ListedClient(9, "shop", "10.0.0.2:4001", "Query", 30, "Waiting for table metadata lock")
