@@ -6,17 +6,20 @@ that `Choice`; everything else that repairs the cluster is read from the termina
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 from asking import wait_for
 from chapters import CHECKOUT, is_settled
+from recordings.recorder import record
 from soak.cluster import Cluster
 from troubles import apps, docker, hosts, mesos, zookeeper
 from troubles.terminal import ROWS, Printed, Terminal
 from troubles.trouble import Choice, Trouble
 
 from rehearsal import Lab
+from rehearsal.directory import LabDirectory
 from runbook.site import Site
 
 pytestmark = pytest.mark.long(part="troubles")
@@ -43,6 +46,12 @@ def terminal(site: Site, tmp_path: Path) -> Terminal:
     return Terminal(site.file, tmp_path)
 
 
+def record_if_asked(name: str, site: Site) -> None:
+    """Keep the answers of the cluster, as for tests/payloads/troubles."""
+    if directory := os.environ.get("RUNBOOK_RECORD_TROUBLES"):
+        record(site).save(Path(directory, f"{name}.json"), LabDirectory.default().path)
+
+
 def choose(choice: Choice | None, cluster: Cluster) -> None:
     if choice:
         print(f"The test chooses, as a person would: {choice.what}")
@@ -65,6 +74,7 @@ def test_trouble_is_named_and_its_hint_repairs_it(
     try:
         trouble.plant(cluster)
         wait_for(lambda: trouble.is_there(cluster))
+        record_if_asked(trouble.name, site)
 
         look = terminal.daily_check if trouble.daily else terminal.status
         first, *others = look().findings

@@ -1,0 +1,82 @@
+"""The rules on the answers of real Mesos 0.28.0 and Marathon 1.1.1, from tests/payloads/troubles."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import pytest
+from recordings.recording import ClusterRecording, load_all
+from recordings.replay import NOT_RECORDED, replay
+
+from runbook.causes import ClusterReading
+from runbook.causes.diagnosis import check_everything
+from runbook.findings import Finding, Severity
+from runbook.services.overview.status import ClusterStatus
+from runbook.site import Site
+
+ARCHIVE = Path(__file__).parents[2] / "payloads/troubles/recordings.tar.xz"
+
+Replayed = Callable[[str], Site]
+
+WELL = ("healthy", "volume-relaunched")
+IN_STATUS = {
+    "command-fails": ("app.tasks-fail", "/troubled", "no database"),
+    "stray-file-among-the-flags": ("mesos.unknown-flag", "node3", "quorum.bak"),
+}
+"""For each recording, the id and the subject of the first finding, and a part of its evidence."""
+IN_DAILY_CHECK = {}
+
+
+@pytest.fixture(scope="module")
+def recordings() -> dict[str, ClusterRecording]:
+    return load_all(ARCHIVE)
+
+
+@pytest.fixture
+def replayed(recordings: dict[str, ClusterRecording], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Replayed:
+    return lambda name: replay(recordings[name], monkeypatch, tmp_path)
+
+
+def without_gaps(findings: Iterable[Finding]) -> list[Finding]:
+    """Leave out the notes that a rule has asked for something that the recording lacks."""
+
+    def is_gap(finding: Finding) -> bool:
+        return finding.severity is Severity.UNKNOWN and NOT_RECORDED in finding.evidence
+
+    return [finding for finding in findings if not is_gap(finding)]
+
+
+def daily_findings(site: Site) -> list[Finding]:
+    """Return the findings of all rules, but for a true one about every lab: nothing starts ZooKeeper at boot."""
+    with ClusterReading(site) as cluster:
+        findings = without_gaps(check_everything(cluster))
+    return [finding for finding in findings if "crontab starts ZooKeeper" not in finding.evidence]
+
+
+def assert_first(findings: list[Finding], cause: str, subject: str, evidence: str) -> None:
+    assert (findings[0].id, findings[0].subject) == (cause, subject)
+    assert evidence in findings[0].evidence
+
+
+def test_every_recording_is_replayed(recordings: dict[str, ClusterRecording]) -> None:
+    assert recordings.keys() == {*WELL, *IN_STATUS, *IN_DAILY_CHECK}
+
+
+@pytest.mark.parametrize("name", WELL)
+def test_cluster_that_is_well_has_no_finding(name: str, replayed: Replayed) -> None:
+    site = replayed(name)
+    assert ClusterStatus.ask(site, explain=True).state is Severity.OK
+    assert daily_findings(site) == []
+
+
+@pytest.mark.parametrize("name", IN_STATUS)
+def test_status_names_the_cause_first(name: str, replayed: Replayed) -> None:
+    status = ClusterStatus.ask(replayed(name), explain=True)
+    assert status.exit_status != 0
+    assert_first(without_gaps(status.diagnosis), *IN_STATUS[name])
+
+
+@pytest.mark.parametrize("name", IN_DAILY_CHECK)
+def test_daily_check_names_the_cause_first(name: str, replayed: Replayed) -> None:
+    assert_first(daily_findings(replayed(name)), *IN_DAILY_CHECK[name])
