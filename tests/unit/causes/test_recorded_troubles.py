@@ -21,7 +21,12 @@ Replayed = Callable[[str], Site]
 
 WELL = ("healthy", "volume-relaunched")
 IN_STATUS = {
+    "app-too-large": ("app.too-big", "/troubled", "mem"),
+    "image-not-in-the-registry": ("app.image-missing", "/troubled", "userland:7"),
     "command-fails": ("app.tasks-fail", "/troubled", "no database"),
+    "port-not-offered": ("app.port-not-offered", "/troubled", "32080"),
+    "task-outgrows-its-memory": ("app.out-of-memory", "/troubled", "OOMKilled"),
+    "uri-cannot-be-fetched": ("app.fetch-fails", "/troubled", "fetch"),
     "stray-file-among-the-flags": ("mesos.unknown-flag", "node3", "quorum.bak"),
 }
 """For each recording, the id and the subject of the first finding, and a part of its evidence."""
