@@ -30,6 +30,9 @@ from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
 
+_END_ROUNDS = 8
+"""How many times STEADY an expected end is awaited. A removed slave recovers for seconds before it is shut down."""
+
 _SAME_CLOCK = 1.0
 """Seconds by which two readings of one moment may differ unless the clock was set between them."""
 
@@ -344,7 +347,8 @@ class Service(_Guarded):
             lines.append(f"{steady()}state() {{ systemctl show -p {properties} {name}; }}")
             stays = "steady state && state | grep -qx ActiveState=active"
             if self.may_end_once:
-                lines.append(f"{stays} || systemctl restart {name}")
+                rounds = " ".join(map(str, range(_END_ROUNDS)))
+                lines.append(f"for _ in {rounds}; do {stays} || {{ systemctl restart {name}; break; }}; done")
             lines.append(f"{stays} || {{ {status}; exit 1; }}")
         return "\n".join(lines) + "\n"
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from given_facts import of_centos7, printing, unit_shown
@@ -111,3 +113,25 @@ def test_a_unit_that_cannot_start_but_still_runs_is_stopped_behind_its_gate(load
 def test_a_masked_unit_that_still_runs_is_not_in_order() -> None:
     with pytest.raises(StepFailed, match="the unit of mesos-master is masked"):
         ModelHost().unit("mesos-master", 7, load="masked").plan(Service("mesos-master"))
+
+
+ENDS_AT_THE_EIGHTH_LOOK = """\
+echo "$1" >>{calls}
+if grep -qx restart {calls} || [ "$(grep -cx show {calls})" -lt 8 ]; then
+  echo ActiveState=active
+else
+  echo ActiveState=activating
+fi
+"""
+
+
+def test_a_service_that_may_end_once_is_started_again_if_it_ends_late(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """A slave of Mesos 0.28.0 recovered for 3 s before its master shut it down."""
+    monkeypatch.setattr(services, "STEADY", 0)
+    calls = tmp_path / "calls"
+    systemctl = f"systemctl() {{\n{ENDS_AT_THE_EIGHTH_LOOK.format(calls=calls)}}}\n"
+    script = Service("shop", may_end_once=True).script(Change("start", actions=("start",)))
+    subprocess.run(["sh", "-c", systemctl + script], check=True)
+    assert calls.read_text().split().count("restart") == 1
