@@ -24,13 +24,23 @@ IN_STATUS = {
     "app-too-large": ("app.too-big", "/troubled", "mem"),
     "image-not-in-the-registry": ("app.image-missing", "/troubled", "userland:7"),
     "command-fails": ("app.tasks-fail", "/troubled", "no database"),
+    "health-check-is-wrong": ("app.unhealthy", "/troubled", "404"),
     "port-not-offered": ("app.port-not-offered", "/troubled", "32080"),
+    "constraint-cannot-be-met": ("app.constraint-unmet", "/troubled", "UNIQUE"),
     "task-outgrows-its-memory": ("app.out-of-memory", "/troubled", "OOMKilled"),
     "uri-cannot-be-fetched": ("app.fetch-fails", "/troubled", "fetch"),
+    "port-is-taken": ("daemon.port-taken", "node3", "ncat"),
+    "slave-stopped": ("daemon.stopped", "node3", "mesos-slave"),
+    "resources-of-a-slave-changed": ("mesos.slave-info-changed", "node3", "Incompatible"),
+    "containerizer-missing": ("slave.no-containerizer", "node3", "containerizers"),
+    "quorum-is-wrong": ("master.quorum-wrong", "node3", "3"),
     "stray-file-among-the-flags": ("mesos.unknown-flag", "node3", "quorum.bak"),
+    "unit-masked": ("daemon.masked", "node3", "marathon"),
 }
 """For each recording, the id and the subject of the first finding, and a part of its evidence."""
-IN_DAILY_CHECK = {}
+IN_DAILY_CHECK = {
+    "unit-not-enabled": ("daemon.not-at-boot", "node3", "marathon"),
+}
 
 
 @pytest.fixture(scope="module")
