@@ -23,6 +23,7 @@ from runbook.facts.system import HostPlatform
 from runbook.findings import Finding
 from runbook.services.common.logs import journal_drops
 from runbook.services.common.rules.log import log_rule
+from runbook.services.common.rules.network import obstacles
 from runbook.services.common.rules.shared import rules_of
 from runbook.services.mesos.rules import daemons
 from runbook.site import Site
@@ -232,6 +233,13 @@ def test_the_rule_that_blocks_is_named_and_gets_narrow_exceptions(rules: str, co
     (finding,) = found(filtering(rules), filtering("", "no answer"))
     assert (finding.id, finding.command_host) == ("daemon.blocked", "node1")
     assert finding.command.split(" && ") == [command.format(f"198.51.100.1{n}") for n in (2, 3)]
+
+
+def test_a_blocked_port_that_the_daemon_opens_later_is_admitted_too() -> None:
+    host = filtering("-A INPUT -p tcp -m multiport --dports 8150,2888 -j DROP")
+    cluster = ModelCluster(SITE, dict.fromkeys(("node2", "node3"), filtering("", "no answer")) | {"node1": host})
+    (finding,) = obstacles(MasterDaemon(cluster, cluster.host("node1")), [8150, 2888, 2999], ["mesos_master"])
+    assert [f"--dport {port}" in finding.command for port in (8150, 2888, 2999)] == [True, True, False]
 
 
 def test_a_rule_on_the_calling_host_is_reported_there() -> None:
