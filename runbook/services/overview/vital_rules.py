@@ -39,7 +39,7 @@ VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
     "hosts": (
         *(access.answers, disks.known_disks, disks.room, disks.writable, disks.mounted),
         *(kernel.memory, kernel.limits, kernel.forwarding, network.routes),
-        *(starting.down(DockerDaemon), docker.answers),
+        *(starting.down(DockerDaemon), limits.memory(DockerDaemon), docker.answers, docker.settings, docker.LOG),
         *(docker_network.chains, docker_network.bridge, docker_storage.pool),
     ),
 }

@@ -14,6 +14,7 @@ from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule,
 from runbook.facts.containers import AllContainers, ContainerLog, InspectedContainer
 from runbook.facts.files import DirectoryEntries, HostFile, PathStatus
 from runbook.facts.processes import Process, Processes
+from runbook.facts.system import Clock
 from runbook.findings import Finding
 from runbook.secrets import mask
 from runbook.services.common.rules.docker_restart import with_restart
@@ -32,6 +33,8 @@ SIGKILL = 137
 """The exit status after SIGKILL, also sent by the kernel to a container that is out of memory."""
 SKEW = 60
 """The maximum assumed clock skew between the host and Marathon, in seconds."""
+_STARTUP = 180
+"""Seconds after which a server has outlived what ended the one before it. InnoDB waits 100 s for a locked file."""
 _ENDED_READ = 30
 """The most ended containers that are inspected, the newest first."""
 
@@ -108,7 +111,7 @@ def ended(cluster: ClusterReading) -> Iterator[Finding]:
     since = datetime.fromisoformat(app.changed_at or app.version).timestamp() - SKEW
     own = [item for item in containers(cluster) if datetime.fromisoformat(item.started).timestamp() > since]
     last = next((container for container in own if not container.running), None)
-    if last is None:
+    if last is None or _has_outlasted(cluster, own[0]):
         return
     host = cluster.host(data_host(cluster.site).name)
     log = host.value(ContainerLog(last.id, LINES))
@@ -119,6 +122,14 @@ def ended(cluster: ClusterReading) -> Iterator[Finding]:
             yield with_restart(cluster, host, cause, last.finished)
         else:
             yield cause
+
+
+def _has_outlasted(cluster: ClusterReading, newest: MySqlContainer) -> bool:
+    """Return whether a container has run for so long that the end of its predecessor explains nothing."""
+    if not newest.running:
+        return False
+    now = cluster.host(data_host(cluster.site).name).need(Clock()).now
+    return now - datetime.fromisoformat(newest.started).timestamp() > _STARTUP
 
 
 def _has_lasted(state: str, started_at: str | None, now: float) -> bool:

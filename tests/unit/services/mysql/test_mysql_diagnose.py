@@ -187,6 +187,8 @@ def test_an_earlier_kill_is_no_problem_of_a_new_task() -> None:
     looping = data_host(killed, new, log="[ERROR] unknown variable 'x=1'")
     assert [finding.id for finding in found(server.ended, looping, is_healthy=False)] == ["mysql.unknown-option"]
     assert found(server.ended, looping) == []
+    years_later = replace(looping, clock=replace(looping.clock, now=1.8e9))
+    assert found(server.ended, years_later, is_healthy=False) == []
 
 
 def test_the_directory_of_a_running_server_is_watched() -> None:

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 from model_cluster import ModelCluster
-from model_docker import running_docker
+from model_docker import running_docker, stopped_docker
 from model_host import ModelHost
 from model_system import with_system
 
@@ -21,6 +21,7 @@ from runbook.errors import (
 )
 from runbook.facts import Unknown
 from runbook.facts.disks import Disk, DiskSpace
+from runbook.facts.logs import JournalLines, LogLines
 from runbook.facts.reaching import ConnectionFault
 from runbook.findings import Severity
 from runbook.services.marathon.questions import listed_apps
@@ -116,6 +117,12 @@ def test_a_disk_that_hangs_is_a_fault():
     host = machine()
     host.given[Disk("/var/lib/docker")] = Unknown("df did not answer within 5 s", has_hung=True)
     assert [finding.id for finding in vitals_of(host).faults["hosts"]] == ["host.disk-hangs"]
+
+
+def test_a_docker_that_has_failed_is_a_fault():
+    host = with_system(stopped_docker()).unit("docker", active="failed", properties={"Result": "start-limit"})
+    host.given[JournalLines] = LogLines(())
+    assert [finding.id for finding in vitals_of(host).faults["hosts"]] == ["daemon.failed"]
 
 
 def test_a_risk_is_left_to_the_daily_check():
