@@ -42,11 +42,15 @@ _DAEMONS: Mapping[Area, type[HostDaemon]] = {
 
 @dataclass(frozen=True)
 class StepDifference:
-    """What a step would change: its label, the `summary` of the change, and its `diff`. Secrets are masked."""
+    """What a step would change: its label, the `summary` of the change, and its `diff`. Secrets are masked.
+
+    `is_foreign`: no rollout removes it. Its diff leads to what was found, not to the parameters.
+    """
 
     step: str
     summary: str
     diff: str
+    is_foreign: bool = False
 
 
 @dataclass
@@ -137,7 +141,7 @@ def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
         for result in section.compare():
             summary = result.summary.partition("\n")[0]
             if result.status in DIFFERING:
-                difference = StepDifference(result.step, summary, result.diff)
+                difference = StepDifference(result.step, summary, result.diff, result.status is Status.KEPT)
                 if all(other.step != result.step for other in comparison.differences):  # sections share some steps
                     comparison.differences.append(difference)
             elif result.status is not Status.OK:

@@ -40,7 +40,7 @@ def _details(comparison: Comparison) -> Iterator[str]:
     if len(comparison.differences) > STEPS:
         yield "--json has the other differences"
     if comparison.not_compared:
-        yield f"not compared: {first(comparison.not_compared, 1)}"
+        yield f"not compared: {comparison.not_compared[0]}"
     if comparison.last_error:
         yield f"last error: {comparison.last_error}"
 
@@ -49,6 +49,8 @@ def _difference(difference: StepDifference) -> Iterator[str]:
     """Yield the changed lines of a diff. The summary names an action, which could be taken for advice."""
     signed = [line for line in difference.diff.splitlines() if line.startswith(("-", "+"))]
     lines = [line for line in signed if not line.startswith(("--- ", "+++ "))]
+    if difference.is_foreign:
+        lines = [f"found {line[1:]}" for line in lines if line.startswith("+")]
     if not lines:
         yield f"{difference.step} ({difference.summary})"
         return

@@ -78,3 +78,8 @@ def test_a_difference_is_worded_as_a_guess_beside_the_last_error():
         "    last error: cannot bind",
         "  node1, node3 (slaves): no difference",
     ]
+
+
+def test_a_foreign_setting_is_not_shown_as_desired():
+    foreign = StepDifference("foreign flags", "kept", "+--quiet\n", is_foreign=True)
+    assert list(comparison_lines([Comparison(Area.SLAVES, "node2", [foreign])]))[-1] == "      found --quiet"
