@@ -47,7 +47,9 @@ class Screen:
             lines = self.text[: match.end()].splitlines()
             row = sum(max(1, math.ceil(len(line.rstrip()) / COLUMNS)) for line in lines)
             commands = iter(_NEXT.findall(match[0]))
-            for subject in subjects.split(", "):  # the daily check has one entry for all hosts with a cause
+            # The daily check has one entry for all hosts with a cause, and may print a command for only one of them.
+            with_command = [host for host, _ in _NEXT.findall(match[0])]
+            for subject in sorted(subjects.split(", "), key=lambda subject: subject not in with_command):
                 host, command = next(commands, ("", ""))
                 findings.append(Printed(name, subject, mark == "✗", match[0], command, host, row))
         return findings
