@@ -30,16 +30,25 @@ IN_STATUS = {
     "task-outgrows-its-memory": ("app.out-of-memory", "/troubled", "OOMKilled"),
     "uri-cannot-be-fetched": ("app.fetch-fails", "/troubled", "fetch"),
     "port-is-taken": ("daemon.port-taken", "node3", "ncat"),
+    "firewall-rejects-a-master": ("daemon.blocked", "node3", "8150"),
+    "daemon-killed-for-memory": ("daemon.out-of-memory", "node3", "6.3 MB"),
     "slave-stopped": ("daemon.stopped", "node3", "mesos-slave"),
     "resources-of-a-slave-changed": ("mesos.slave-info-changed", "node3", "Incompatible"),
     "containerizer-missing": ("slave.no-containerizer", "node3", "containerizers"),
     "quorum-is-wrong": ("master.quorum-wrong", "node3", "3"),
     "stray-file-among-the-flags": ("mesos.unknown-flag", "node3", "quorum.bak"),
+    "slave-looks-in-another-znode": ("mesos.zk-url-wrong", "node3", "mesos-test"),
     "unit-masked": ("daemon.masked", "node3", "marathon"),
+    "registry-not-trusted": ("docker.registry-untrusted", "node3", "8600"),
 }
 """For each recording, the id and the subject of the first finding, and a part of its evidence."""
 IN_DAILY_CHECK = {
     "unit-not-enabled": ("daemon.not-at-boot", "node3", "marathon"),
+    "orphaned-container": (
+        "app.orphan-container",
+        "node3",
+        "mesos-11111111-2222-3333-4444-555555555555-S9.aaaaaaaa-bbbb-cccc-dddd-eeeeeeeeeeee",
+    ),
 }
 
 
