@@ -34,7 +34,7 @@ from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 COMPARED = 5
 """The most hosts of one area that are compared, and the most apps."""
 
-_ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=(?:info|warn)")
+_ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=(?:info|warn)|: warning: ")
 _DAEMONS: Mapping[Area, type[HostDaemon]] = {
     kind.area: kind for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
 }
@@ -44,7 +44,7 @@ _DAEMONS: Mapping[Area, type[HostDaemon]] = {
 class StepDifference:
     """What a step would change: its label, the `summary` of the change, and its `diff`. Secrets are masked.
 
-    `is_foreign`: no rollout removes it. Its diff leads to what was found, not to the parameters.
+    `is_foreign`: no rollout removes it. Its diff may lead to what was found, not to the parameters.
     """
 
     step: str

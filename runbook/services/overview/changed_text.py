@@ -49,10 +49,8 @@ def _difference(difference: StepDifference) -> Iterator[str]:
     """Yield the changed lines of a diff. The summary names an action, which could be taken for advice."""
     signed = [line for line in difference.diff.splitlines() if line.startswith(("-", "+"))]
     lines = [line for line in signed if not line.startswith(("--- ", "+++ "))]
-    if difference.is_foreign:
-        lines = [f"found {line[1:]}" for line in lines if line.startswith("+")]
-    if not lines:
-        yield f"{difference.step} ({difference.summary})"
+    if difference.is_foreign or not lines:
+        yield f"{difference.step}: {difference.summary}"
         return
     yield difference.step
     yield from (f"  {line}" for line in lines[:DIFF_LINES])

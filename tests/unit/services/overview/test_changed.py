@@ -81,5 +81,5 @@ def test_a_difference_is_worded_as_a_guess_beside_the_last_error():
 
 
 def test_a_foreign_setting_is_not_shown_as_desired():
-    foreign = StepDifference("foreign flags", "kept", "+--quiet\n", is_foreign=True)
-    assert list(comparison_lines([Comparison(Area.SLAVES, "node2", [foreign])]))[-1] == "      found --quiet"
+    foreign = StepDifference("foreign flags", "quiet", "+--quiet\n", is_foreign=True)
+    assert list(comparison_lines([Comparison(Area.SLAVES, "node2", [foreign])]))[-1] == "    foreign flags: quiet"
