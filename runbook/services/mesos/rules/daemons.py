@@ -61,7 +61,8 @@ class SlaveDaemon(HostDaemon):
             return False
 
     def guard(self) -> Guard | None:
-        return slave_service(self.site, self.site.host(self.host.name), hosts=self.cluster.hosts).guard
+        hosts = self.cluster.hosts.verifying(self.cluster.host)  # the forecast asks Docker, which may be known to hang
+        return slave_service(self.site, self.site.host(self.host.name), hosts=hosts).guard
 
     def require_former_state(self) -> None:
         if is_down(self.cluster, self.host.name):
