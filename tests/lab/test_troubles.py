@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from asking import wait_for
 from chapters import CHECKOUT, is_settled
-from recordings.recorder import record
+from recorded_cluster.recorder import record
 from soak.cluster import Cluster
 from troubles import apps, docker, hosts, mesos, zookeeper
 from troubles.terminal import ROWS, Printed, Terminal

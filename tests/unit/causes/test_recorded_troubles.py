@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
-from recordings.recording import ClusterRecording, load_all
-from recordings.replay import NOT_RECORDED, replay
+from recorded_cluster.recording import ClusterRecording, load_all
+from recorded_cluster.replay import NOT_RECORDED, replay
 
 from runbook.causes import ClusterReading
 from runbook.causes.diagnosis import check_everything

@@ -31,6 +31,6 @@ def with_restart(cluster: ClusterReading, host: HostFacts, finding: Finding, end
     return replace(
         finding,
         evidence=f"{finding.evidence}; Docker started within {distance:.0f} s of that",
-        hint=f"probably the restart of Docker on {host.name} killed it, and Marathon replaces it. If nobody restarted "
+        hint=f"probably the restart of Docker on {host.name} killed it, and Marathon replaces it. If no one restarted "
         "Docker, read its log",
     )

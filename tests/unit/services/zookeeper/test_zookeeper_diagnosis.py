@@ -280,7 +280,7 @@ def test_a_missing_myid(member: Member) -> None:
         ("1 ", "contains 1, the id of 198.51.100.11; expected 3"),
         ("9 ", "contains 9, the id of no member in zoo.cfg"),
         ("abc", "contains abc, the id of no member in zoo.cfg"),
-        ("", "is empty"),
+        ("", "contains nothing"),
     ],
 )
 def test_a_wrong_myid(member: Member, content: str, evidence: str) -> None:

@@ -20,7 +20,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.protocol.states import ZnodeStat
 from urllib3.connection import HTTPConnection
 
-from recordings.recording import ClusterRecording, Port, Znode, request_line
+from recorded_cluster.recording import ClusterRecording, Port, Znode, request_line
 from runbook.causes import reading
 from runbook.errors import StepFailed, TunnelFailed
 from runbook.facts.fact import Unknown
@@ -77,10 +77,7 @@ def _facts(recording: ClusterRecording, name: str) -> HostFacts:
     for run in recording.scripts:
         if run.host != name:
             continue
-        try:
-            facts = msgspec.convert(run.facts, tuple[pkgutil.resolve_name(run.kind), ...])
-        except (ImportError, AttributeError, msgspec.ValidationError):  # the class is gone, or has other fields
-            continue
+        facts = msgspec.convert(run.facts, tuple[pkgutil.resolve_name(run.kind), ...])
         for fact, answer in FactBatch(facts).answers(run.fetched()).items():
             if fact not in host._answers or isinstance(host._answers[fact], Unknown):
                 host._answers[fact] = answer

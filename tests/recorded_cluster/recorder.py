@@ -17,7 +17,7 @@ import yaml
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from recordings.recording import ClusterRecording, Port, ScriptRun, Znode, request_line
+from recorded_cluster.recording import ClusterRecording, Port, ScriptRun, Znode, request_line
 from runbook.causes import ClusterReading, reading
 from runbook.causes.diagnosis import check_everything
 from runbook.errors import ServiceError
