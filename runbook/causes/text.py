@@ -14,6 +14,14 @@ LISTED = 10
 """The most findings of `in_brief`."""
 
 
+def first_line(text: str) -> str:
+    """Return the first line of a text, cut to `WIDTH` characters."""
+    line = text.partition("\n")[0]
+    if len(line) > WIDTH:
+        return f"{line[: WIDTH - 1]}…"
+    return line
+
+
 def headline(finding: Finding) -> str:
     """Return the severity, the subject, the cause and the id of a finding."""
     return f"{finding.severity.symbol} {finding.title} [{finding.id}]"
@@ -21,11 +29,8 @@ def headline(finding: Finding) -> str:
 
 def in_full(finding: Finding, consequences: Sequence[Finding] = ()) -> Iterator[str]:
     """Yield a finding with one line of evidence, what it explains, its hint and its next command."""
-    evidence = finding.evidence.strip().partition("\n")[0]
-    if len(evidence) > WIDTH:
-        evidence = f"{evidence[: WIDTH - 1]}…"
     yield headline(finding)
-    yield f"  evidence: {evidence}"
+    yield f"  evidence: {first_line(finding.evidence.strip())}"
     if consequences:
         yield f"  {explains(consequences)}"
     yield f"  hint: {finding.hint}"

@@ -117,7 +117,7 @@ REVEALED = (
 """The causes that a line reveals. Of several, the first counts."""
 
 
-def _ended(name: str, cause: str, hint: str, source: str, follows: Area | None = None) -> KnownCause:
+def _ended(name: str, cause: str, hint: str, source: str) -> KnownCause:
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=Kind.EFFECT)
 
 

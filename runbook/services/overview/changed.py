@@ -16,7 +16,7 @@ from runbook.causes.catalogue import causes_of
 from runbook.causes.diagnosis import Diagnosis
 from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
-from runbook.findings import NO_ACCESS_ID, Finding, Severity
+from runbook.findings import NO_ACCESS_ID, Severity
 from runbook.remote.diff import masked_diff
 from runbook.remote.modes import DIFFERING, Status
 from runbook.secrets import mask
@@ -85,7 +85,8 @@ def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -
     declared = set(map(app_id, declared_instances(site)))
     for app in [name for name in part.members if name in named and name in declared][:COMPARED]:
         yield Area.APPS, app
-    has_root_cause = any(map(_is_root_cause, diagnosis.roots))
+    root_causes = {cause.id for cause in causes_of() if cause.kind is Kind.ROOT}
+    has_root_cause = any(finding.id in root_causes for finding in diagnosis.roots)
     areas: list[Area] = [Area.DOCKER if area is Area.HOST else area]
     if not diagnosis.has_cause:
         areas += NEEDS_IN_PLACE[area]
@@ -97,10 +98,6 @@ def _suspects(cluster: ClusterReading, part: PartStatus, diagnosis: Diagnosis) -
             names = [name for name in names if name in named]
         names.sort(key=lambda name: name not in named)
         yield from ((other, name) for name in names[:COMPARED])
-
-
-def _is_root_cause(finding: Finding) -> bool:
-    return any(cause.id == finding.id and cause.kind is Kind.ROOT for cause in causes_of())
 
 
 def _hosts_of(cluster: ClusterReading, area: Area) -> list[str]:

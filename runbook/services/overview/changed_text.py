@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from runbook.causes.text import WIDTH
+from runbook.causes.text import first_line
 from runbook.services.overview.changed import Comparison, StepDifference
 from runbook.wording import first, plural
 
@@ -25,7 +25,7 @@ def comparison_lines(comparisons: Sequence[Comparison]) -> Iterator[str]:
         subjects.setdefault((comparison.part, tuple(_details(comparison))), []).append(comparison.subject)
     for (part, (verdict, *details)), names in subjects.items():
         yield f"  {first(names, 5)} ({part}): {verdict}"
-        yield from (f"    {_shortened(line)}" for line in details)
+        yield from (f"    {first_line(line)}" for line in details)
 
 
 def _details(comparison: Comparison) -> Iterator[str]:
@@ -56,8 +56,3 @@ def _difference(difference: StepDifference) -> Iterator[str]:
     yield from (f"  {line}" for line in lines[:DIFF_LINES])
     if rest := lines[DIFF_LINES:]:
         yield f"  and {plural(len(rest), 'further line')}"
-
-
-def _shortened(text: str) -> str:
-    line = text.partition("\n")[0]
-    return line if len(line) <= WIDTH else f"{line[: WIDTH - 1]}…"

@@ -218,16 +218,26 @@ def _leads(view: MasterView | RunbookError) -> bool:
 def _elected(
     part: str, leaders: Sequence[str], count: str, states: Mapping[str, str], healthy: Sequence[str], works: bool = True
 ) -> PartStatus:
-    leading = (
-        f"{leaders[0]} leads" if len(leaders) == 1 else f"{' and '.join(leaders)} lead" if leaders else "no leader"
-    )
+    if not leaders:
+        leading = "no leader"
+    elif len(leaders) == 1:
+        leading = f"{leaders[0]} leads"
+    else:
+        leading = f"{' and '.join(leaders)} lead"
     return _judged(part, f"{leading}; {count}", states, healthy, works=works and len(leaders) == 1)
 
 
 def _judged(part: str, summary: str, states: Mapping[str, str], healthy: Sequence[str], *, works: bool) -> PartStatus:
     others = [f"{name}: {state}" for name, state in states.items() if state not in healthy]
-    state = Severity.PROBLEM if not works else Severity.WARNING if others else Severity.OK
-    return PartStatus(part, state, f"{summary}; {first(others, NAMED)}" if others else summary, states)
+    if others:
+        summary += f"; {first(others, NAMED)}"
+    if not works:
+        state = Severity.PROBLEM
+    elif others:
+        state = Severity.WARNING
+    else:
+        state = Severity.OK
+    return PartStatus(part, state, summary, states)
 
 
 def _with_causes(status: PartStatus, causes: Mapping[str, str], *, may_work: bool) -> PartStatus:
