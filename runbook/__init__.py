@@ -1,7 +1,7 @@
 """An executable runbook for clusters of ZooKeeper, Mesos, Marathon, Docker and a private registry.
 
 The names here are the interface for steps, chapters and operations of your own (docs/reference/interface.md). Each is
-imported when it is first used: `import runbook` loads nothing else, and changes nothing in the process.
+imported when it is first used: `import runbook` loads nothing else, and affects no other package.
 """
 
 import sys
@@ -9,6 +9,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from importlib.machinery import ModuleSpec
+
     from runbook.chapter import Chapter as Chapter
     from runbook.chapter import section as section
     from runbook.errors import RunbookError as RunbookError
@@ -88,10 +91,27 @@ _MODULES = {name: f"{__name__}.{module}" for module, names in _PUBLIC.items() fo
 __all__ = sorted(_MODULES)
 
 
+class _ReleasedFinder:
+    """Lets `_released` add the paths and names of earlier releases to each module of this package that is imported."""
+
+    @staticmethod
+    def find_spec(name: str, path: "Sequence[str] | None", target: object = None) -> "ModuleSpec | None":
+        if not name.startswith("runbook.") or name.startswith("runbook._released"):
+            return None
+        from runbook._released.importing import find_spec
+
+        return find_spec(name, path)
+
+
+sys.meta_path.insert(0, _ReleasedFinder())
+
+
 def __getattr__(name: str) -> object:
-    if name not in _MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(_MODULES[name]), name)
+    if name in _MODULES:
+        return getattr(import_module(_MODULES[name]), name)
+    from runbook._released.importing import old_attribute
+
+    return old_attribute(__name__, name)
 
 
 def __dir__() -> list[str]:

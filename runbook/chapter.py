@@ -25,7 +25,7 @@ from IPython.core.getipython import get_ipython
 from IPython.display import clear_output, display
 
 from runbook import events, exit_handlers, outcomes, output
-from runbook._released import OpensParameterFile, released_members
+from runbook._released import OpensParameterFile
 from runbook.errors import (
     RERUN,
     ApplyFailed,
@@ -172,7 +172,6 @@ def _with_result(site: Site, title: str, call: Callable[[], Result]) -> Result:
     return result
 
 
-@released_members
 class Chapter(metaclass=OpensParameterFile):
     """One chapter on one site, in one mode. Notebooks create it with `open()`.
 

@@ -13,9 +13,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from runbook._released import released_argument, released_members, released_names
+from runbook._released import released_argument
 
-released_names(__name__)
 _accepts_remedy = released_argument("remedy", "hint")
 
 
@@ -41,7 +40,6 @@ class ErrorParts:
     diagnosis: object = None
 
 
-@released_members
 class RunbookError(Exception):
     """Base class of all named errors.
 
@@ -107,7 +105,6 @@ COMMAND_LINE = Path("command line")
 """The file name shown in a `Problem` with a command's option or argument."""
 
 
-@released_members
 @_accepts_remedy
 @dataclass(frozen=True, order=True)
 class Problem:

@@ -8,7 +8,6 @@ from enum import StrEnum
 from itertools import takewhile
 from typing import TYPE_CHECKING, ClassVar
 
-from runbook._released import released_members
 from runbook.views.marks import MARKS
 
 if TYPE_CHECKING:
@@ -34,7 +33,6 @@ class Severity(StrEnum):
         return MARKS[self].symbol
 
 
-@released_members
 @dataclass(frozen=True)
 class Finding:
     """Something that is wrong: its subject (a host, an app, or empty), its cause, the evidence, and how to fix it.

@@ -1,9 +1,12 @@
 """Names and calls of earlier releases. New code uses none of this; each use warns and names its successor.
 
-This module has the hooks by which the rest of the package refers to this one, and loads no adapter until one is used.
-`modules` lists every old path, which is an alias and does not warn. `names` lists every old name. `mesos`, `marathon`,
-`docker`, `registry`, `steps`, `store`, `errors` and `lab` adapt those whose successors differ in more than the name.
-`site` keeps lookups in a `Site` working. `records`, `locks` and `checkout` deal with files of earlier releases.
+Begin with the two tables: `modules` lists every old path, which is an alias and does not warn, and `names` lists every
+old name and member. `importing` attaches both to a module when it is imported, so today's modules do not mention them.
+An adapter is loaded when it is used. It stands in for a name whose successor differs in more than the name, and lives
+in the module of its subject, such as `mesos` or `steps`.
+
+Today's code refers to this package only where it must take part: `site` keeps lookups in a `Site` working; `records`,
+`locks` and `checkout` deal with files of earlier releases; `released_argument` keeps the old name of an argument.
 """
 
 from __future__ import annotations
@@ -12,14 +15,10 @@ import sys
 import warnings
 from abc import ABCMeta
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import wraps
 from os import PathLike
 from typing import Any, TypeVar
 
-from runbook._released import modules
-from runbook._released.names import MEMBERS, NAMES
-
-Kind = TypeVar("Kind", bound=type)
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 
@@ -29,56 +28,6 @@ def warn(old: str, successor: str) -> None:
     while frame.f_back and frame.f_globals.get("__name__", "").startswith(__name__):
         frame, level = frame.f_back, level + 1
     warnings.warn(f"{old} is deprecated: use {successor}", DeprecationWarning, stacklevel=level)
-
-
-def _resolve(name: str) -> Any:
-    """Return the object `module:attribute`; a module that begins with a dot is one of this package."""
-    import pkgutil
-
-    return pkgutil.resolve_name(f"{__name__}{name}" if name.startswith(".") else name)
-
-
-def _find(module: str, name: str) -> Any:
-    if name not in NAMES[module]:
-        raise AttributeError(f"module {module!r} has no attribute {name!r}")
-    successor, _, adapter = NAMES[module][name].partition(" by ")
-    warn(f"{module}.{name}", successor.replace(":", "."))
-    return _resolve(adapter or successor)
-
-
-def released_names(module: str) -> None:
-    """Let a module find the names that it once had. Type checkers do not see them, so new code cannot use them."""
-    vars(sys.modules[module])["__getattr__"] = partial(_find, module)
-
-
-def released_modules(package: str) -> None:
-    """Let the modules that were once in a package, or had its path, be imported as before."""
-    if modules.MovedModules not in sys.meta_path:
-        sys.meta_path.append(modules.MovedModules)
-    vars(sys.modules[package])["__getattr__"] = partial(modules.attribute, package)
-
-
-class _Member:
-    """A member that a class once had. Only its use on an instance warns, so that tools can list the class."""
-
-    def __init__(self, old: str, target: str) -> None:
-        self._old = old
-        self._successor, _, self._adapter = target.partition(" by ")
-
-    def __get__(self, instance: object, owner: type) -> Any:
-        if instance is None:
-            return _resolve(self._adapter) if self._adapter else getattr(owner, self._successor, self)
-        warn(self._old, self._successor)
-        if self._adapter:
-            return _resolve(self._adapter).__get__(instance, owner)
-        return getattr(instance, self._successor)
-
-
-def released_members(kind: Kind) -> Kind:
-    """Give a class the members that it once had."""
-    for name, target in MEMBERS[kind.__name__].items():
-        setattr(kind, name, _Member(f"{kind.__name__}.{name}", target))
-    return kind
 
 
 def released_argument(old: str, new: str) -> Callable[[Function], Function]:

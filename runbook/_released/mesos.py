@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import pandas as pd
 
-from runbook._released import released_members
+from runbook._released import warn
 from runbook._released.marathon import basic
 from runbook._released.tables import table, widened
 from runbook.causes import Area
@@ -352,7 +352,6 @@ def fit_table(
 # logs
 
 
-@released_members
 @dataclass(frozen=True)
 class KnownFailure:
     name: str
@@ -361,6 +360,11 @@ class KnownFailure:
     hint: str
     source: str
     at_least: int = 1
+
+    @property
+    def remedy(self) -> str:
+        warn("KnownFailure.remedy", "hint")
+        return self.hint
 
 
 @dataclass(frozen=True)

@@ -2,13 +2,6 @@
 
 from __future__ import annotations
 
-import sys
-from importlib import import_module
-from importlib.machinery import ModuleSpec
-from importlib.util import find_spec
-from types import CodeType, ModuleType
-from typing import Any
-
 _PACKAGES = {
     "runbook.remote.ssh": (
         "channels connection heartbeat host_certificates identities known_hosts login port_forward proxy "
@@ -76,37 +69,8 @@ MODULES = _moved() | {
 }
 """The present path of each old one. Where the old path is a package now, that package has the module's names."""
 
+NOW_PACKAGES = _PACKAGES.keys() & MODULES.keys()
+"""The old modules whose path is that of a package now."""
 
-class MovedModules:
-    """The finder and loader of old paths, for `sys.meta_path`. Source: 'The import system' of Python's reference."""
-
-    @classmethod
-    def find_spec(cls, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        if name not in MODULES or name in _PACKAGES:
-            return None
-        return ModuleSpec(name, cls)  # type: ignore[arg-type]
-
-    @staticmethod
-    def create_module(spec: ModuleSpec) -> None:
-        return None
-
-    @staticmethod
-    def exec_module(module: ModuleType) -> None:
-        sys.modules[module.__name__] = import_module(MODULES[module.__name__])
-
-    @staticmethod
-    def get_code(name: str) -> CodeType:
-        """Return the code for `python -m`, with which installed kernelspecs start their kernel."""
-        spec: Any = find_spec(MODULES[name])
-        code: CodeType = spec.loader.get_code(spec.name)
-        return code
-
-
-def attribute(package: str, name: str) -> Any:
-    """Return a module that was once in `package`, or a name of the module that had the package's path."""
-    if f"{package}.{name}" in MODULES:
-        return import_module(f"{package}.{name}")
-    # `from package import module` asks for the attribute before it imports the module.
-    if package in MODULES and not name.startswith("__") and find_spec(f"{package}.{name}") is None:
-        return getattr(import_module(MODULES[package]), name)
-    raise AttributeError(f"module {package!r} has no attribute {name!r}")
+SPLIT: dict[str, tuple[str, ...]] = {}
+"""The modules that have taken names from an old one. It still has them all, whether its file remains or not."""

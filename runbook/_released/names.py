@@ -121,7 +121,7 @@ NAMES: dict[str, dict[str, str]] = {
     "runbook.services.zookeeper": _moved("runbook.chapters", "ZooKeeper"),
     "runbook.views.registry_console": _moved("runbook.chapters", "RegistryConsole"),
 }
-"""The old names of each module, which calls `released_names`."""
+"""The old names of each module. A module that has no file any more consists of these names."""
 
 MEMBERS: dict[str, dict[str, str]] = {
     "BackupManifest": {
@@ -130,7 +130,6 @@ MEMBERS: dict[str, dict[str, str]] = {
     },
     "Chapter": {"folder": "directory"},
     "Hosts": {"read_ahead": "examine by .steps:read_ahead"},
-    "KnownFailure": {"remedy": "hint"},
     "Finding": {"remedy": "hint"},
     "Manifest": {"size": "len(raw) by .registry:manifest_size"},
     "Problem": {"remedy": "hint"},
@@ -160,4 +159,18 @@ MEMBERS: dict[str, dict[str, str]] = {
         "size": "blobs by .registry:size",
     },
 }
-"""The old members of each class, which has the decorator `released_members`."""
+"""The old members of each class."""
+
+CLASSES: dict[str, tuple[str, ...]] = {
+    "runbook.chapter": ("Chapter",),
+    "runbook.console.chapter": ("RegistryConsole",),
+    "runbook.errors": ("RunbookError", "Problem"),
+    "runbook.findings": ("Finding",),
+    "runbook.remote.engine.step": ("Step",),
+    "runbook.remote.hosts": ("Hosts",),
+    "runbook.services.registry.client": ("Registry",),
+    "runbook.services.registry.manifests": ("Manifest",),
+    "runbook.services.registry.tables": ("TaggedImage", "Survey"),
+    "runbook.store.manifest": ("BackupManifest",),
+}
+"""The classes of `MEMBERS` that each module defines."""

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from runbook._released import released_names
 from runbook.cli import path_types
 from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
@@ -215,6 +214,3 @@ def close_dead(outputs: Path) -> None:
     searched.add(outputs.absolute())
     for directory, evidence in closing.close_dead(outputs):
         echo(f"{directory} was closed because its rollout died: {evidence}", err=True)
-
-
-released_names(__name__)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from runbook._released import released_members
 from runbook.pages.chapter import PageChapter
 from runbook.pages.gate import PageApproval
 from runbook.remote.modes import Mode
@@ -18,7 +17,6 @@ if TYPE_CHECKING:
     import ipywidgets
 
 
-@released_members
 class RegistryConsole(PageChapter):
     """The console of a site's registry (8.3.3)."""
 

@@ -16,7 +16,3 @@ directory     write all files or none
 run           `export`: all of the above in order
 compare       probe the old and the new deployment side by side
 """
-
-from runbook._released import released_modules
-
-released_modules(__name__)

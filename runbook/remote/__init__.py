@@ -7,7 +7,3 @@ ssh/      the way to a host, and the framing that joins many pieces into one scr
 checks    claims about the cluster, polled until they hold
 results   the results of a call, hosts x steps
 """
-
-from runbook._released import released_modules
-
-released_modules(__name__)

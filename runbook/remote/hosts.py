@@ -13,7 +13,6 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from runbook._released import released_members, released_names
 from runbook.concurrency import run_concurrently
 from runbook.errors import RUN_AGAIN, ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
@@ -106,7 +105,6 @@ class _Fleet:
         return cls(sessions, tuple(gateways.values()))
 
 
-@released_members
 @dataclass(frozen=True)
 class Hosts:
     """Some or all hosts of a site, in one mode. Connections are opened on first use, and kept.
@@ -556,6 +554,3 @@ def _record() -> str:
     """Return the name of the record, under which backups are kept on the hosts."""
     directory = os.environ.get(RECORD_VARIABLE)
     return Path(directory).name if directory else datetime.now(UTC).strftime("by-hand-%Y%m%dT%H%M%SZ")
-
-
-released_names(__name__)

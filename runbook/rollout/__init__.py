@@ -16,7 +16,3 @@ recording          a record while it is written: directory, journal and lock
 notebook_copy, masking   the notebook of a chapter that was opened by hand, without its secrets
 progress, finished   the display on the terminal, and what a command prints at its end
 """
-
-from runbook._released import released_modules
-
-released_modules(__name__)

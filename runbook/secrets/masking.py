@@ -20,7 +20,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any
 
-from runbook._released import released_names
 from runbook.secrets.redaction import MASK, redact, redact_cut, redact_data
 from runbook.secrets.words import (
     BY_FORM,
@@ -400,6 +399,3 @@ def _data_by_look(data: Any, name: str = "") -> Any:
         options = (item if isinstance(item, str) and re.fullmatch(r"--[\w.-]+", item) else "" for item in ("", *data))
         return _like(data, map(_data_by_look, data, options))
     return data
-
-
-released_names(__name__)

@@ -8,7 +8,6 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from runbook._released import released_members
 from runbook.errors import BackupError
 from runbook.store import format1
 from runbook.store.health import PartHealth
@@ -37,7 +36,6 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
     compression: Compression = ""
 
 
-@released_members
 class BackupManifest(msgspec.Struct, frozen=True):
     """One backup.
 

@@ -1,5 +1,1 @@
 """Find Marathon's definitions, and read apps and pods into the model."""
-
-from runbook._released import released_modules
-
-released_modules(__name__)

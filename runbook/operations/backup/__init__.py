@@ -10,7 +10,3 @@
 - `addresses`: the addresses of the hosts when the backup was made, and now.
 - Each other module or package is a part, or serves one.
 """
-
-from runbook._released import released_modules
-
-released_modules(__name__)

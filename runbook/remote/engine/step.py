@@ -11,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Self
 
-from runbook._released import released_members, released_names
 from runbook.errors import StepFailed
 from runbook.facts.fact import AnyFact
 from runbook.facts.host import HostFacts
@@ -134,7 +133,6 @@ NO_PROBE = ": it plans from facts\n"
 """The probe of a step that needs none."""
 
 
-@released_members
 class Step(ABC):
     """The desired state of one thing on a host. It learns the current state from facts (`host_of`), or by a `probe`."""
 
@@ -306,6 +304,3 @@ def check_path(path: str) -> None:
     """Raise ValueError unless `path` is absolute and normalized."""
     if not path.startswith("/") or path == "/" or str(PurePosixPath(path)) != path or ".." in path.split("/"):
         raise ValueError(f"{path!r} is not a plain absolute path")
-
-
-released_names(__name__)

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 import paramiko
 
-from runbook._released import released_names
 from runbook.errors import (
     BecomeFailed,
     HostTimeout,
@@ -470,6 +469,3 @@ def _completed(transcript: Transcript) -> str:
 def _left(deadline: float) -> float:
     """Return the seconds until `deadline`, at least 0.1: some calls interpret 0 as no limit."""
     return max(0.1, deadline - time.monotonic())
-
-
-released_names(__name__)

@@ -17,7 +17,6 @@ import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from runbook._released import released_names
 from runbook.facts.docker import LEAVE_STOPPED
 from runbook.facts.lines import Facts as Facts
 from runbook.facts.lines import facts as facts
@@ -244,6 +243,3 @@ class TranscriptReader:
 def decoded(text: str) -> str:
     """Return the text that a probe printed in Base64. Bytes that are not UTF-8 are replaced."""
     return base64.b64decode(text).decode("utf-8", "replace")
-
-
-released_names(__name__)

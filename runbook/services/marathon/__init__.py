@@ -23,7 +23,3 @@
 - `client`, `exchange`: the HTTP API, through all instances of a site, and the errors of one request.
 - `tables`: apps and tasks as DataFrames.
 """
-
-from runbook._released import released_names
-
-released_names(__name__)

@@ -12,7 +12,3 @@
 Mesos 1.0 renamed slaves to agents in its flags and logs, but not in the JSON state and the paths used here. The runbook
 keeps the name that the document uses.
 """
-
-from runbook._released import released_names
-
-released_names(__name__)

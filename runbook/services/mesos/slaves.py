@@ -8,7 +8,6 @@ from functools import partial
 
 import pandas as pd
 
-from runbook._released import released_names
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.remote.checks import CheckOutcome
@@ -359,6 +358,3 @@ def _warnings(site: Site, host: HostParameters, flags: Mapping[str, str], ports:
         for name, value in parse_attributes(flags.get("attributes")).items():
             if not isinstance(value, str):
                 yield f"Marathon 1.1 reads its attribute {name} as empty: for constraints, use a text such as r1"
-
-
-released_names(__name__)

@@ -13,7 +13,6 @@
 This package imports only `client`, `tables` and what they need, because the other modules need SSH.
 """
 
-from runbook._released import released_names
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifest
 from runbook.services.registry.tables import (
@@ -37,6 +36,3 @@ __all__ = [
     "survey",
     "tags_table",
 ]
-
-
-released_names(__name__)

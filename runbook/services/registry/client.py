@@ -33,7 +33,6 @@ from urllib.parse import urlencode, urljoin, urlsplit
 
 from requests.utils import parse_header_links
 
-from runbook._released import released_members
 from runbook.concurrency import run_concurrently
 from runbook.errors import (
     AccessDenied,
@@ -87,7 +86,6 @@ class ImageSource(Protocol):
         """Open a blob."""
 
 
-@released_members
 class Registry(HttpClient):
     """Client for one registry. Thread-safe.
 

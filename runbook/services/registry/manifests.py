@@ -17,7 +17,6 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
-from runbook._released import released_members
 from runbook.services.registry.names import digest_of, is_digest
 
 DOCKER_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
@@ -68,7 +67,6 @@ class Descriptor:
         return cls(str(content.get("mediaType", "")), digest, size, "/".join(parts) or None, urls)
 
 
-@released_members
 @dataclass(frozen=True)
 class Manifest:
     """The manifest of an image, or an index of several manifests."""

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import humanize
 
-from runbook._released import released_argument, released_members
+from runbook._released import released_argument
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
 from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
 from runbook.services.registry.client import Registry
@@ -56,7 +56,6 @@ LAYERS: Schema = {
 }
 
 
-@released_members
 @dataclass(frozen=True)
 class TaggedImage:
     """A tag and everything it refers to.
@@ -110,7 +109,6 @@ class TaggedImage:
 
 
 @released_argument("tagged", "images")
-@released_members
 @dataclass(frozen=True)
 class Survey:
     """Repositories and all their tags, as they were at the time `at` (seconds since 1970)."""

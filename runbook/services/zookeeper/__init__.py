@@ -7,7 +7,3 @@
 
 Sources: ZooKeeper's Administrator's Guide of 3.4.6 (configuration) and zkServer.sh of 3.4.6.
 """
-
-from runbook._released import released_names
-
-released_names(__name__)

@@ -1,0 +1,136 @@
+"""Attach old paths, names and members to the modules of `runbook` while they are imported.
+
+`runbook/__init__.py` asks `find_spec` before each import of one of its modules. Type checkers see nothing of this, so
+new code cannot use an old name. Source: 'The import system' in Python's language reference.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import sys
+from collections.abc import Sequence
+from functools import partial
+from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder
+from types import CodeType, ModuleType
+from typing import Any
+
+from runbook._released import warn
+from runbook._released.modules import MODULES, NOW_PACKAGES, SPLIT
+from runbook._released.names import CLASSES, MEMBERS, NAMES
+
+_OLD_PATHS = {*MODULES, *SPLIT, *NAMES}
+_WITH_OLD_NAMES = _OLD_PATHS | {path.rpartition(".")[0] for path in _OLD_PATHS}
+
+
+def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
+    """Return how to import the module `name` from the directories in `path`; None if it has nothing old."""
+    if name in MODULES and name not in NOW_PACKAGES:
+        return ModuleSpec(name, _AliasLoader())  # type: ignore[arg-type]
+    if name not in _WITH_OLD_NAMES and name not in CLASSES:
+        return None
+    spec = PathFinder.find_spec(name, path)
+    if spec is None:
+        return ModuleSpec(name, _FormerModuleLoader())  # type: ignore[arg-type]
+    spec.loader = _AttachingLoader(spec)  # type: ignore[assignment]
+    return spec
+
+
+class _AliasLoader:
+    """Imports a module that has moved. Its old path is the very same module."""
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        sys.modules[module.__name__] = import_module(MODULES[module.__name__])
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code for `python -m`, with which installed kernelspecs start their kernel."""
+        spec: Any = importlib.util.find_spec(MODULES[name])
+        code: CodeType = spec.loader.get_code(spec.name)
+        return code
+
+
+class _FormerModuleLoader:
+    """Imports a module that has no file any more, and consists of old names."""
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        _attach(module)
+
+
+class _AttachingLoader:
+    """Imports one of today's modules with Python's own loader, and then adds what it once had."""
+
+    def __init__(self, spec: ModuleSpec) -> None:
+        self._spec = spec
+        self._loader: Any = spec.loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        module.__loader__ = self._spec.loader = self._loader
+        self._loader.exec_module(module)
+        _attach(module)
+
+
+def _attach(module: ModuleType) -> None:
+    if module.__name__ in _WITH_OLD_NAMES:
+        vars(module)["__getattr__"] = partial(old_attribute, module.__name__)
+    for kind in CLASSES.get(module.__name__, ()):
+        for name, target in MEMBERS[kind].items():
+            setattr(getattr(module, kind), name, _Member(f"{kind}.{name}", target))
+
+
+def old_attribute(module: str, name: str) -> Any:
+    """Return a name or a submodule that `module` once had. Raises AttributeError."""
+    if name in NAMES.get(module, {}):
+        successor, _, adapter = NAMES[module][name].partition(" by ")
+        warn(f"{module}.{name}", successor.replace(":", "."))
+        return _resolve(adapter or successor)
+    if f"{module}.{name}" in _OLD_PATHS:
+        return import_module(f"{module}.{name}")
+    for heir in map(import_module, _heirs(module, name)):
+        if hasattr(heir, name):
+            return getattr(heir, name)
+    raise AttributeError(f"module {module!r} has no attribute {name!r}")
+
+
+def _heirs(module: str, name: str) -> Sequence[str]:
+    """Return the modules that may have taken over `name` from `module`."""
+    if name.startswith("__"):
+        return ()
+    if module not in NOW_PACKAGES:
+        return SPLIT.get(module, ())
+    if importlib.util.find_spec(f"{module}.{name}"):
+        return ()  # `from package import module` asks for the attribute before it imports the module
+    return (MODULES[module],)
+
+
+def _resolve(name: str) -> Any:
+    """Return the object `module:attribute`; a module that begins with a dot is one of this package."""
+    import pkgutil
+
+    if name.startswith("."):
+        name = f"{__package__}{name}"
+    return pkgutil.resolve_name(name)
+
+
+class _Member:
+    """A member that a class once had. Only its use on an instance warns, so that tools can list the class."""
+
+    def __init__(self, old: str, target: str) -> None:
+        self._old = old
+        self._successor, _, self._adapter = target.partition(" by ")
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        if instance is None:
+            return _resolve(self._adapter) if self._adapter else getattr(owner, self._successor, self)
+        warn(self._old, self._successor)
+        if self._adapter:
+            return _resolve(self._adapter).__get__(instance, owner)
+        return getattr(instance, self._successor)
