@@ -21,7 +21,7 @@ from benchmarks import backups, measure, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
-from runbook.hashing import file_sha256
+from runbook._util.hashing import file_sha256
 from tests.registry_daemon import OCI_MANIFEST, Json, Pusher, digest, program, running
 
 USUAL = 200

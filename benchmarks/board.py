@@ -25,12 +25,12 @@ from benchmarks import report
 from benchmarks.fleet import BenchmarkError
 from benchmarks.mesos_tables import big_state
 from benchmarks.report import Sheet
-from runbook.board.connections import Sources
-from runbook.board.labels import Labels
-from runbook.board.page import BoardPage
-from runbook.board.sources import Source
-from runbook.board.state import MarathonState, MesosState, decode_state
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook.pages.board.connections import Sources
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.page import BoardPage
+from runbook.pages.board.sources import Source
+from runbook.pages.board.state import MarathonState, MesosState, decode_state
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer

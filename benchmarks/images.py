@@ -26,8 +26,8 @@ from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
 from benchmarks.tools import all_tools
 from rehearsal.directory import site_file
+from runbook._util.hashing import file_sha256, sha256
 from runbook.errors import RunbookError
-from runbook.hashing import file_sha256, sha256
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker import steps

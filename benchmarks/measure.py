@@ -20,7 +20,7 @@ import psutil
 from benchmarks.fleet import BenchmarkError, Fleet
 from benchmarks.tools import Tool
 from rehearsal.doubles.mesos.executor import pidfd_open
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 
 DEADLINE = 1800.0
 """Seconds after which a run is aborted."""

@@ -25,7 +25,7 @@ import msgspec
 from benchmarks import report
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.records import closing, files, index, journal, record, record_json, statement
 from runbook.records.journal import Entry
 from runbook.records.record import RECORD, SEAL

@@ -18,7 +18,7 @@ import click
 from benchmarks import lab, report
 from benchmarks.fleet import BenchmarkError
 from rehearsal import Lab
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 
 RUNBOOK = str(Path(sys.executable).with_name("runbook"))
 RECOVERY = 300.0

@@ -25,8 +25,8 @@ from urllib.parse import urlsplit
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from docs.example import EXAMPLE
-from runbook.concurrency import poll
-from runbook.paths import upwards
+from runbook._util.concurrency import poll
+from runbook._util.paths import upwards
 from runbook.records import record
 from runbook.workspace import settings
 

@@ -24,8 +24,15 @@ from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, ParamSpec, Self, T
 from IPython.core.getipython import get_ipython
 from IPython.display import clear_output, display
 
-from runbook import events, exit_handlers, outcomes, output
+from runbook import events, outcomes, output
 from runbook._released import OpensParameterFile
+from runbook._util import exit_handlers
+from runbook._util.hashing import sha256
+from runbook._util.interactive import is_batch, is_interactive
+from runbook._util.names import unknown
+from runbook._util.paths import from_notebook, upwards
+from runbook._util.stdio import print_note
+from runbook._util.wording import chapter_heading
 from runbook.errors import (
     RERUN,
     ApplyFailed,
@@ -38,12 +45,8 @@ from runbook.errors import (
     RunbookError,
 )
 from runbook.facts.cache import cache
-from runbook.hashing import sha256
-from runbook.interactive import is_batch, is_interactive
 from runbook.live.view import LiveView
-from runbook.names import unknown
 from runbook.outcomes import Outcome
-from runbook.paths import from_notebook, upwards
 from runbook.records import record
 from runbook.records.failure_parts import failure_parts
 from runbook.records.history import ChapterHistory, SectionHistory, last_runs
@@ -67,9 +70,7 @@ from runbook.site import HostParameters, Role, Site
 from runbook.site.arguments import NOTEBOOK, OperationArguments, validated
 from runbook.site.own import sections_of
 from runbook.site.schema import Parameters
-from runbook.stdio import print_note
 from runbook.steps import api
-from runbook.wording import chapter_heading
 from runbook.workspace import chapters, shipped_sections
 
 if TYPE_CHECKING:

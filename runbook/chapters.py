@@ -10,9 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from runbook.board import ClusterBoard as ClusterBoard
     from runbook.chapter import Chapter
-    from runbook.console import RegistryConsole as RegistryConsole
     from runbook.operations.backup.restoring import Restore as Restore
     from runbook.operations.backup.saving import BackUp as BackUp
     from runbook.operations.backup.saving import ProveBackup as ProveBackup
@@ -24,6 +22,8 @@ if TYPE_CHECKING:
     from runbook.operations.export_apps import ExportApps as ExportApps
     from runbook.operations.members import ChangeMembers as ChangeMembers
     from runbook.operations.move_registry import MoveRegistry as MoveRegistry
+    from runbook.pages.board import ClusterBoard as ClusterBoard
+    from runbook.pages.console import RegistryConsole as RegistryConsole
     from runbook.rollout.notebooks import Notebook
     from runbook.services.docker.chapter import DockerHosts as DockerHosts
     from runbook.services.marathon.chapter import MarathonChapter as MarathonChapter
@@ -46,8 +46,8 @@ MODULES: Mapping[str, str] = {
     "MySql": "runbook.services.mysql.chapter",
     "RegistryChapter": "runbook.services.registry.chapter",
     "RegistryWeb": "runbook.services.registry_web.chapter",
-    "RegistryConsole": "runbook.console",
-    "ClusterBoard": "runbook.board",
+    "RegistryConsole": "runbook.pages.console",
+    "ClusterBoard": "runbook.pages.board",
     "ClusterCheck": "runbook.operations.cluster_check",
     "CollectDiagnostics": "runbook.operations.collect",
     "ExportApps": "runbook.operations.export_apps",

@@ -12,8 +12,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from enum import StrEnum
 from typing import Any, ClassVar, Self
 
+from runbook._util.wording import size
 from runbook.secrets import redact_data
-from runbook.wording import size
 
 REPORT_INTERVAL = 1.0
 """Seconds between two progress events of a stream."""

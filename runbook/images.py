@@ -19,8 +19,8 @@ from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TransferSpeedColumn
 from urllib3.exceptions import HTTPError
 
+from runbook._util.hashing import file_sha256
 from runbook.errors import ImageUnavailable
-from runbook.hashing import file_sha256
 from runbook.site import ImageParameters, Site
 from runbook.site.files import UNKNOWN_SHA256 as UNKNOWN_SHA256  # released under this name too
 from runbook.steps.images import archived_id

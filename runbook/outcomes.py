@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import Any
 
+from runbook._util.wording import plural
 from runbook.remote.modes import DIFFERING, DOES_NOT_APPLY, Mode, Status, Verdict
-from runbook.wording import plural
 
 
 class Outcome(StrEnum):

@@ -19,8 +19,8 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
+from runbook._util.paths import NotLocal, local_path
 from runbook.errors import COMMAND_LINE, ParameterError
-from runbook.paths import NotLocal, local_path
 from runbook.site.errors import record_errors
 from runbook.site.schema import Parameters
 from runbook.site.yaml_source import parse, read_text

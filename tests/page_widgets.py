@@ -7,7 +7,7 @@ from typing import Any
 
 import ipywidgets
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 
 
 def until(condition: Callable[[], object], seconds: float = 120.0) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import NotReady
 from runbook.services.common.zookeeper_session import session
 

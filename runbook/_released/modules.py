@@ -42,8 +42,19 @@ _PACKAGES = {
         "protection spellings start_script znodes"
     ),
     "runbook.services.common.http": "http=client routed_pools",
+    "runbook._util": ("concurrency exit_handlers hashing interactive names paths sockets stdio wording"),
+    "runbook.pages": ("board console"),
 }
 """The modules that each package took from its parent; as `old=new` where the name has changed too."""
+
+_SUBMODULES = {
+    "runbook.board": (
+        "actions app_page chapter charts charts_view connections health labels markup output page readers rows served"
+        " sources state table"
+    ),
+    "runbook.console": ("chapter markup page repository search served"),
+}
+"""The modules that have moved with their package."""
 
 
 def _moved() -> dict[str, str]:
@@ -53,6 +64,9 @@ def _moved() -> dict[str, str]:
         for entry in modules.split():
             old, _, new = entry.partition("=")
             paths[f"{parent}.{old}"] = f"{package}.{new or old}"
+    for package, modules in _SUBMODULES.items():
+        for module in modules.split():
+            paths[f"{package}.{module}"] = f"{paths[package]}.{module}"
     return paths
 
 

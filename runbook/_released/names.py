@@ -37,7 +37,7 @@ NAMES: dict[str, dict[str, str]] = {
     "runbook.remote.ssh.session": {"Session": "runbook.remote.ssh.session:SshSession"},
     "runbook.remote.ssh.shell": {"Reader": "runbook.remote.ssh.shell:TranscriptReader"},
     "runbook.remote.steps": {
-        **_moved("runbook.hashing", "sha256"),
+        **_moved("runbook._util.hashing", "sha256"),
         **_moved("runbook.remote.diff", "before_after unified_diff"),
         **_moved("runbook.remote.engine.step", "ANYTHING Change Step"),
         **_moved(_STATE_DIRECTORY, "STATE_DIR Upload artifact_path"),
@@ -163,7 +163,7 @@ MEMBERS: dict[str, dict[str, str]] = {
 
 CLASSES: dict[str, tuple[str, ...]] = {
     "runbook.chapter": ("Chapter",),
-    "runbook.console.chapter": ("RegistryConsole",),
+    "runbook.pages.console.chapter": ("RegistryConsole",),
     "runbook.errors": ("RunbookError", "Problem"),
     "runbook.findings": ("Finding",),
     "runbook.remote.engine.step": ("Step",),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.remote.ssh.shell import Piece, question
 
 

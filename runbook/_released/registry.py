@@ -15,7 +15,7 @@ from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifes
 from runbook.services.registry.tables import TaggedImage
 
 if TYPE_CHECKING:
-    from runbook.console import RegistryConsole
+    from runbook.pages.console import RegistryConsole
     from runbook.steps.api import ApiStep
 
 

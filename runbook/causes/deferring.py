@@ -11,7 +11,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 
 _state = threading.local()
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from runbook._util.wording import first
 from runbook.causes.areas import ROLE, Area, only_runs_tasks
 from runbook.causes.catalogue import all_rules
 from runbook.causes.cause import Kind, KnownCause
@@ -23,7 +24,6 @@ from runbook.facts.cache import cache
 from runbook.findings import Finding, Findings, Severity
 from runbook.site import Role, Site
 from runbook.views.headroom import Gauge
-from runbook.wording import first
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts

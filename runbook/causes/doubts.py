@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from runbook._util.wording import first
 from runbook.causes.areas import NEEDS_IN_PLACE, Area
 from runbook.causes.cause import Basis, Kind, KnownCause
 from runbook.causes.gaps import Contacts, Gap, Obstacle
@@ -12,7 +13,6 @@ from runbook.causes.roots import PlacedFinding
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import NO_ACCESS_ID, Finding, Severity
 from runbook.secrets import mask
-from runbook.wording import first
 
 NO_ACCESS = KnownCause(
     NO_ACCESS_ID,

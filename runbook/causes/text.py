@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from runbook._util.wording import first, plural
 from runbook.causes.diagnosis import Diagnosis, explains
 from runbook.findings import Finding
-from runbook.wording import first, plural
 
 WIDTH = 240
 """The most characters of a line of evidence."""

@@ -15,11 +15,11 @@ import click
 
 from runbook import __version__
 from runbook._released import checkout
+from runbook._util.stdio import VISIBLE, robust_output
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
 from runbook.rollout.startup import skip_iri_grammar
-from runbook.stdio import VISIBLE, robust_output
 
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",

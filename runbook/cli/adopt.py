@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
+from runbook._util.wording import first
 from runbook.cli.common import FILE, json_option, print_json, print_lines, print_table, ssh_config_option
 from runbook.cli.path_types import STORE
 from runbook.errors import RunbookError
 from runbook.views.lines import Line, paragraphs
-from runbook.wording import first
 
 if TYPE_CHECKING:
     from runbook.operations.adopt.adoption import Adoption

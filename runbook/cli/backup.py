@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from runbook._util.wording import plural
 from runbook.cli.backup_listing import backup_list, data_of, messages_of, print_parts, state_of
 from runbook.cli.backup_pruning import backup_prune
 from runbook.cli.common import (
@@ -30,7 +31,6 @@ from runbook.cli.path_types import STORE
 from runbook.cli.running import Invocation, given_options, record_options
 from runbook.cli.stores import backups_in, open_store, optional_store_argument, site_name, store_argument
 from runbook.errors import COMMAND_LINE, BackupError, ParameterError, Problem
-from runbook.wording import plural
 
 backup_option = click.option(
     "--backup", metavar="NAME", help="The beginning of a backup's name.  [default: the newest with the parts whole]"
@@ -92,7 +92,7 @@ def _arguments(operation: str) -> set[str]:
 
 def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
-    from runbook.paths import upwards
+    from runbook._util.paths import upwards
     from runbook.rollout.start import server_for
 
     notebooks = options["notebooks"] or upwards("notebooks")

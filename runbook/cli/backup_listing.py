@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from runbook._util.wording import plural, size
 from runbook.cli.common import FILE, echo, json_option, print_json, print_table
 from runbook.cli.stores import backups_in, open_store, store_argument
 from runbook.errors import BackupError
-from runbook.wording import plural, size
 
 if TYPE_CHECKING:
     from runbook.store import Backup

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from runbook._util.wording import plural, size
 from runbook.cli.common import combined, cut_off, echo, print_json, showing_progress
 from runbook.cli.stores import backups_in, named_site, store_argument
 from runbook.errors import BackupError
-from runbook.wording import plural, size
 
 if TYPE_CHECKING:
     from runbook.site.schema import KeepParameters

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from runbook._util.stdio import VISIBLE
 from runbook.cli.backup import backup_option, identity_option
 from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, showing_progress
 from runbook.cli.path_types import ANY_PATH, SIGNING_KEY
-from runbook.stdio import VISIBLE
 
 if TYPE_CHECKING:
     from runbook.operations.bundle.contents import BundleContents
@@ -108,11 +108,11 @@ def bundle_make(
     It has the packages with a yum repository, ZooKeeper, the images, the parameters, the notebooks, and the wheels of
     the runbook. It has no data, and is not encrypted.
     """
+    from runbook._util.wording import plural, size
     from runbook.operations.bundle.contents import signed_by
     from runbook.operations.bundle.making import make
     from runbook.operations.bundle.reading import SoftwareBundle
     from runbook.records.signatures import signing_with
-    from runbook.wording import plural, size
 
     if wheels and no_wheels:
         raise click.UsageError("--wheels and --no-wheels exclude each other")
@@ -154,10 +154,10 @@ def bundle_verify(
 
     BUNDLE and OLD are archives, one of their parts, or directories into which they were unpacked.
     """
+    from runbook._util.wording import plural
     from runbook.operations.bundle.contents import signed_by
     from runbook.operations.bundle.reading import SoftwareBundle
     from runbook.signing.allowed_signers import AllowedSigners
-    from runbook.wording import plural
 
     opened = SoftwareBundle.open(path)
     signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
@@ -189,11 +189,11 @@ def bundle_unpack(
     SOURCE is a bundle, or a directory of backups, from which software and parameters are taken. Unpack a bundle of
     `--since` into the directory of the earlier one.
     """
+    from runbook._util.wording import plural
     from runbook.operations.bundle.contents import signed_by
     from runbook.operations.bundle.reading import SoftwareBundle
     from runbook.signing.allowed_signers import AllowedSigners
     from runbook.store.store import MARKER
-    from runbook.wording import plural
 
     is_store = (source / MARKER).exists()
     if not is_store and (backup or identities):

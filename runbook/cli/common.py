@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from runbook._util.stdio import VISIBLE
 from runbook.cli import path_types
-from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ def record_path(reference: str, outputs: Path | None = None) -> Path:
     A name that the given `outputs` lacks is also looked up in the default one; `last` is not.
     Raises RecordError if there is none, or several.
     """
-    from runbook.paths import upwards
+    from runbook._util.paths import upwards
     from runbook.records.record import all_of, find
 
     if outputs and (reference == "last" or any(path.name.startswith(reference) for path in all_of(outputs))):

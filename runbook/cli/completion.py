@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from runbook.paths import upwards
+from runbook._util.paths import upwards
 
 
 def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from runbook._util.paths import STORE_HINT, upwards
 from runbook.cli import completion
 from runbook.cli.backup import saving_options, texts_of
 from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, echo, mode_option, print_table
@@ -18,7 +19,6 @@ from runbook.cli.operate import parameters_option, validated_parameters
 from runbook.cli.path_types import ANY_PATH, PATH_TEXT, PathText
 from runbook.cli.running import given_options
 from runbook.errors import RunbookError, install_hint
-from runbook.paths import STORE_HINT, upwards
 from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:

@@ -55,7 +55,7 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
         raise click.UsageError("--plan is empty: name the record of a plan")
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
-    from runbook.paths import upwards
+    from runbook._util.paths import upwards
     from runbook.rollout.approvals import last_plan
     from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 

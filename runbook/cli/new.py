@@ -20,7 +20,7 @@ def new(kind: str, name: str, notebooks: Path | None) -> None:
     Writes own/NAME.py and a notebook. Both run as they are, and only write a file below /var/lib/runbook/own on the
     hosts. From then on, every rollout of all chapters includes a new chapter.
     """
-    from runbook.paths import upwards
+    from runbook._util.paths import upwards
     from runbook.rollout.notebooks import Notebook
     from runbook.workspace import scaffold
 

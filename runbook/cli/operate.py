@@ -9,12 +9,12 @@ from typing import Any
 
 import click
 
+from runbook._util.paths import upwards
 from runbook.cli import completion
 from runbook.cli.common import FILE, mode_option, record_path
 from runbook.cli.common import NOTEBOOK_OPTIONS as OPTIONS
 from runbook.cli.gates import gate_options
 from runbook.cli.running import Invocation, given_options, run_options
-from runbook.paths import upwards
 
 
 def _parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, str]:

@@ -31,8 +31,8 @@ def console(site: Path, bind: str, port: int, mode: str) -> None:
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
-    from runbook.console.served import CONSOLE
     from runbook.pages import server
+    from runbook.pages.console.served import CONSOLE
     from runbook.remote.modes import Mode
 
     server.serve(CONSOLE, site, bind=bind, port=port, mode=Mode(mode), show=click.echo)
@@ -48,8 +48,8 @@ def board(site: Path, bind: str, port: int, mode: str, language: str) -> None:
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
-    from runbook.board.served import BOARD
     from runbook.pages import server
+    from runbook.pages.board.served import BOARD
     from runbook.remote.modes import Mode
 
     server.serve(BOARD, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, language=language)

@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from runbook.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path, where_written
+from runbook._util.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path, where_written
 
 
 class PathType(click.Path):

@@ -16,6 +16,8 @@ from rich.cells import cell_len
 from rich.table import Column, Table
 from rich.text import Text
 
+from runbook._util.paths import upwards
+from runbook._util.stdio import VISIBLE
 from runbook.cli import completion
 from runbook.cli.common import (
     DIRECTORY,
@@ -32,8 +34,6 @@ from runbook.cli.common import (
     record_path,
     table_console,
 )
-from runbook.paths import upwards
-from runbook.stdio import VISIBLE
 from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:
@@ -274,9 +274,9 @@ def prune_records(outputs: Path, keep: datetime, yes: bool, as_json: bool) -> No
     modified are kept, with all later ones, and so is the newest record. --json asks nothing, and removes only with
     --yes.
     """
+    from runbook._util.wording import plural
     from runbook.records import index, record
     from runbook.records.pruning import Pruning
-    from runbook.wording import plural
 
     close_dead(outputs)
     pruning = Pruning.of(outputs, keep)

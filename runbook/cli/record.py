@@ -28,7 +28,7 @@ def record(ctx: click.Context) -> None:
     Records of killed rollouts are closed first, with the outcome `died`.
     """
     if ctx.invoked_subcommand != "close":  # that command closes the record itself, with the given reason
-        from runbook.paths import upwards
+        from runbook._util.paths import upwards
 
         close_dead(upwards("outputs"))
 
@@ -55,7 +55,7 @@ def record_verify(
     Reports files and journal lines that differ. PATH is a record as in `runbook record show`, or a directory whose
     records are all verified.  [default: outputs]
     """
-    from runbook.paths import upwards
+    from runbook._util.paths import upwards
     from runbook.records import record as records
     from runbook.records import signatures
     from runbook.records.verification import chain_in, verify
@@ -139,8 +139,8 @@ def _audit(site: Path, outputs: Path) -> AnchorAudit:
 )
 def record_sign(directory: Path, key: str | None) -> None:
     """Add a signature to the closed record RECORD."""
+    from runbook._util.stdio import print_note
     from runbook.records import signatures
-    from runbook.stdio import print_note
 
     echo(f"{directory}: signed with {signatures.add(directory, key, print_note)}")
 

@@ -23,7 +23,7 @@ from runbook.cli.running import Invocation, run_options
 @click.pass_context
 def check(ctx: click.Context, site: Path, as_json: bool) -> None:
     """Validate the parameter file SITE and check every host. Changes nothing."""
-    from runbook.paths import upwards
+    from runbook._util.paths import upwards
     from runbook.secrets import redact_data
     from runbook.services.overview import preflight
     from runbook.site import Site

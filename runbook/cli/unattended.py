@@ -23,11 +23,11 @@ from typing import IO
 
 import click
 
+from runbook._util.stdio import print_note
 from runbook.cli.common import site_argument
 from runbook.errors import BackupError, ParameterError
 from runbook.records import notification, record
 from runbook.site import Site
-from runbook.stdio import print_note
 from runbook.workspace.timers import alarm_request, saved_command
 
 _RUNBOOK = (sys.executable, "-P", "-c", "from runbook.cli import main; main(prog_name='runbook')")

@@ -11,7 +11,7 @@ from typing import Literal
 
 from urllib3.exceptions import InsecureRequestWarning
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.export.decisions import Decisions
 from runbook.export.model import Deployable, HealthProbe

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import msgspec
 
+from runbook._util.paths import read_regular
+from runbook._util.wording import first
 from runbook.errors import ParameterError, RunbookError
 from runbook.export import decisions
-from runbook.paths import read_regular
-from runbook.wording import first
 
 LIST = ".export.json"
 PATCHES = "patches"

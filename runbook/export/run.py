@@ -8,6 +8,7 @@ from typing import Literal
 
 import msgspec
 
+from runbook._util.wording import first
 from runbook.export import clients, decisions, directory, secret_script
 from runbook.export.compose import writer as compose
 from runbook.export.decisions import Decisions
@@ -19,7 +20,6 @@ from runbook.export.report import acceptance
 from runbook.export.report import result as report
 from runbook.export.report.result import ExportReport
 from runbook.export.staying import ALL_GROUPS
-from runbook.wording import first
 
 Target = Literal["kubernetes", "compose"]
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
-from runbook import concurrency
+from runbook._util import concurrency
 from runbook.facts.fact import AnyFact, FactAnswer, Unknown
 
 Key = TypeVar("Key")

@@ -21,10 +21,10 @@ import msgspec
 from distributed import Client, LocalCluster, Scheduler, Security, Worker
 from distributed.comm.addressing import unparse_host_port
 
+from runbook._util.wording import plural
 from runbook.errors import RunbookError
 from runbook.fleet.order import FleetAccess, refusal
 from runbook.fleet.station import Station, stations
-from runbook.wording import plural
 
 SETTINGS = {
     "distributed.scheduler.http.routes": [],  # Dask always serves HTTP, and without TLS: so nothing, and on loopback

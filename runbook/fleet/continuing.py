@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from runbook._util.wording import first
 from runbook.fleet.history import FleetHistory
 from runbook.fleet.results import LEFT_OUT, RUNNING
-from runbook.wording import first
 
 NAMED = 5
 """How many sites a line names."""

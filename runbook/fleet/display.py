@@ -10,13 +10,13 @@ from rich.live import Live
 from rich.table import Column, Table
 from rich.text import Text
 
+from runbook._util.wording import clock, duration, plural
 from runbook.fleet import tables
 from runbook.fleet.history import FleetHistory
 from runbook.fleet.order import QUESTIONS
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import RUNNING
 from runbook.records.journal import Entry
-from runbook.wording import clock, duration, plural
 
 
 def line_of(entry: Entry, history: FleetHistory) -> Text | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.findings import Severity
 from runbook.fleet.results import SiteResult
 from runbook.services.overview import preflight

@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 
+from runbook._util.wording import first
 from runbook.errors import COMMAND_LINE, ParameterError
-from runbook.wording import first
 
 QUESTIONS = ("check", "status")
 """The commands that leave no record of a site."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from runbook._util.wording import plural
 from runbook.fleet.continuing import ways_on
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.tables import mark_of
 from runbook.records import templates
 from runbook.records.record import REPORT
-from runbook.wording import plural
 
 HERE = Path(__file__).parent
 

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook._util.paths import from_notebook
 from runbook.errors import RecordError
 from runbook.fleet import record as fleet_record
 from runbook.fleet import tables
 from runbook.fleet.history import FleetHistory
 from runbook.fleet.job import records_of
 from runbook.fleet.order import FleetOrder
-from runbook.paths import from_notebook
 from runbook.records import attempts, files, record, verification
 
 if TYPE_CHECKING:

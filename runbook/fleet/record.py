@@ -14,11 +14,11 @@ from typing import Any, Self
 
 import msgspec
 
+from runbook._util.hashing import sha256
 from runbook.errors import RecordError
 from runbook.fleet import page
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
-from runbook.hashing import sha256
 from runbook.records import files, journal, record
 from runbook.records.journal import MALFORMED, Entry, Fault
 from runbook.records.record import REPORT

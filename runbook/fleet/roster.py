@@ -10,7 +10,7 @@ from typing import Any
 
 from distributed import Client
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.fleet import station
 from runbook.fleet.cluster import ANSWER, SchedulerLost, is_protected
 

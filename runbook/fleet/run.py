@@ -16,6 +16,8 @@ from distributed import Client
 from rich.console import Console
 
 from runbook import chapters
+from runbook._util.interactive import operator
+from runbook._util.wording import first
 from runbook.errors import ParameterError, Problem, RecordError
 from runbook.fleet import cluster, display, sites, skipping, stopping, tables, waves
 from runbook.fleet.continuing import needed_budget
@@ -26,11 +28,9 @@ from runbook.fleet.reading import FleetRun
 from runbook.fleet.record import SUMMARY, FleetRecord
 from runbook.fleet.reviewed import FleetPlan
 from runbook.fleet.transfer import RecordStore
-from runbook.interactive import operator
 from runbook.records import record
 from runbook.rollout.approvals import terminal
 from runbook.site import Site
-from runbook.wording import first
 
 
 @dataclass(frozen=True)

@@ -23,14 +23,14 @@ import nbformat
 from filelock import FileLock
 
 from runbook import chapters
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook._util.paths import upwards
 from runbook.errors import RecordError, RunbookError
 from runbook.fleet import health, sites
 from runbook.fleet.job import SiteAnswer, SiteJob, records_of
 from runbook.fleet.job_log import JobLog
 from runbook.fleet.order import QUESTIONS
 from runbook.fleet.transfer import RecordStore
-from runbook.paths import upwards
 from runbook.records import closing, files, record, signatures, templates
 from runbook.records.history import History
 from runbook.rollout import own_code, start
@@ -48,7 +48,7 @@ PRELOADED = (
     "runbook.records.report",
     "runbook.records.results",
     "runbook.remote.hosts",
-    *(module for module in chapters.MODULES.values() if module not in ("runbook.board", "runbook.console")),
+    *(module for module in chapters.MODULES.values() if module not in ("runbook.pages.board", "runbook.pages.console")),
 )
 """What rollouts and their kernels import, besides what this module does."""
 

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from runbook._util.hashing import sha256
+from runbook._util.paths import upwards
 from runbook.errors import ParameterError, Problem
 from runbook.fleet.order import QUESTIONS, FleetOrder, FleetSite
-from runbook.hashing import sha256
-from runbook.paths import upwards
 from runbook.rollout import notebooks
 from runbook.rollout.locks import lock_files
 from runbook.rollout.notebooks import Notebook

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterator
 
+from runbook._util.interactive import operator
+from runbook._util.wording import first
 from runbook.fleet import waves
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.order import refusal, require_site
 from runbook.fleet.record import FleetRecord
 from runbook.fleet.results import LEFT_OUT
-from runbook.interactive import operator
-from runbook.wording import first
 
 
 def validate(skip: Collection[str], names: Collection[str], done: Collection[str] = ()) -> None:

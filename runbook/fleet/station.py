@@ -20,10 +20,10 @@ from distributed import Status, Worker, get_worker
 from distributed.comm.addressing import unparse_host_port
 
 import runbook
+from runbook._util.hashing import sha256
+from runbook._util.paths import upwards
 from runbook.errors import RunbookError
 from runbook.fleet.job import SiteJob
-from runbook.hashing import sha256
-from runbook.paths import upwards
 from runbook.records import files, journal
 from runbook.records.process import machine
 from runbook.rollout.kernels.fork_server import ForkServer, Kernel

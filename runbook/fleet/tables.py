@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from runbook._util.wording import first, plural
 from runbook.fleet.continuing import ways_on
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.job import records_of
@@ -15,7 +16,6 @@ from runbook.fleet.order import QUESTIONS
 from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
 from runbook.views import marks
 from runbook.views.marks import MARKS, PENDING, UNFINISHED, Mark, Tone
-from runbook.wording import first, plural
 
 if TYPE_CHECKING:
     from runbook.views.tables import Table

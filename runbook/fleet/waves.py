@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from runbook._util.wording import plural
 from runbook.fleet.order import FleetOrder, refusal
 from runbook.remote.engine.targets import Limit
-from runbook.wording import plural
 
 REST = "rest"
 CAUTIOUS = "1,10%,rest"

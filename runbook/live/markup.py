@@ -6,6 +6,7 @@ import html
 from collections import Counter
 from collections.abc import Iterable
 
+from runbook._util.wording import clock, duration, first, size
 from runbook.events import Event
 from runbook.live.state import Call, LiveState, Part
 from runbook.outcomes import describe_checks
@@ -14,7 +15,6 @@ from runbook.remote.modes import DIFFERING, Status, Verdict
 from runbook.remote.results import BAD, Cell, grid, matrix_html
 from runbook.views.marks import LITERAL, MARKS, PENDING
 from runbook.views.tables import Table
-from runbook.wording import clock, duration, first, size
 
 ROWS = 30
 """Maximum number of hosts in the matrix while it changes."""

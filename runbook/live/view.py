@@ -12,8 +12,8 @@ from typing import Self, TypeVar
 from IPython.display import display
 
 from runbook import events
+from runbook._util.interactive import is_interactive
 from runbook.errors import ResultError
-from runbook.interactive import is_interactive
 from runbook.live import markup
 from runbook.live.state import LiveState
 from runbook.remote.modes import Mode

@@ -9,8 +9,8 @@ from typing import Annotated, Self
 from pydantic import BeforeValidator
 from pydantic_core import PydanticCustomError
 
+from runbook._util.paths import from_notebook
 from runbook.errors import ParameterError, Problem
-from runbook.paths import from_notebook
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import NOTEBOOK, ArgumentsT, InputFile, above_zero, named_hosts, validated
 from runbook.site.values import refusal

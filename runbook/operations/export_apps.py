@@ -8,6 +8,7 @@ from typing import Annotated
 
 import pandas as pd
 
+from runbook._util.wording import first
 from runbook.chapter import Chapter, section
 from runbook.export import run
 from runbook.export.reading import sources
@@ -15,7 +16,6 @@ from runbook.export.report.result import ExportReport
 from runbook.records.conclusion import Conclusion
 from runbook.site.arguments import OperationArguments, SiteDirectory, one_of
 from runbook.views.tables import Table
-from runbook.wording import first
 
 
 class ExportApps(Chapter):

@@ -12,7 +12,8 @@ from functools import partial
 
 import pandas as pd
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import plural
 from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
 from runbook.operations.arguments import Validation
 from runbook.remote.checks import CheckOutcome
@@ -27,7 +28,6 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.registry.usage import images_from as images_from
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site
-from runbook.wording import plural
 
 ABANDON = "abandon-registry"
 """The gate before a cluster gives up the registry of a lost host, with all its images."""

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.chapter import Chapter, ChapterT
 from runbook.records.results import StepTable
 from runbook.remote.checks import CheckOutcome, Precondition, require
@@ -21,7 +22,6 @@ from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 
 class Operation(Chapter):

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Sequence
 from importlib.abc import MetaPathFinder
 from pathlib import Path
 
+from runbook._util.paths import SAFE_VARIABLE, foreign_owner, upwards
 from runbook.errors import ParameterError
-from runbook.paths import SAFE_VARIABLE, foreign_owner, upwards
 
 VARIABLE = "RUNBOOK_OWN"
 """Environment variable that passes the directory to the Jupyter kernels that a command starts."""

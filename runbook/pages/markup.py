@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 from markupsafe import Markup, escape
 
+from runbook._util.wording import size
 from runbook.pages.session import RUNNING
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.views.marks import UNFINISHED, Mark, mark_of
-from runbook.wording import size
 
 if TYPE_CHECKING:
     from pathlib import Path

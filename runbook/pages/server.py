@@ -29,10 +29,11 @@ from tornado.httputil import HTTPHeaders, HTTPServerRequest
 from tornado.routing import Matcher, Rule
 from tornado.web import ErrorHandler, OutputTransform, RequestHandler
 
-from runbook import own, sockets
+from runbook import own
+from runbook._util import sockets
+from runbook._util.paths import upwards
 from runbook.chapter import Chapter
 from runbook.errors import COMMAND_LINE, ParameterError
-from runbook.paths import upwards
 from runbook.remote.modes import Mode
 from runbook.rollout import signals
 from runbook.rollout.kernels import jupyter_environment

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook import settings
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import RecordError, SigningError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.records import files, journal

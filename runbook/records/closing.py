@@ -9,9 +9,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from runbook._util.hashing import sha256
+from runbook._util.interactive import operator
+from runbook._util.stdio import print_note
 from runbook.errors import RecordError
-from runbook.hashing import sha256
-from runbook.interactive import operator
 from runbook.outcomes import Outcome
 from runbook.records import attempts, files, index, journal, notification, record, record_json, statement, verification
 from runbook.records.history import History
@@ -19,7 +20,6 @@ from runbook.records.process import ProcessIdentity
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS
 from runbook.remote.modes import Mode
-from runbook.stdio import print_note
 
 if TYPE_CHECKING:
     from runbook.site import Site
@@ -141,7 +141,7 @@ def resumable(directory: Path) -> History:
 
     Raises RecordError if the record is still being written, was modified or did not fail.
     """
-    from runbook.concurrency import poll  # imports asyncio, which the readers of records do not need
+    from runbook._util.concurrency import poll  # imports asyncio, which the readers of records do not need
 
     if record.is_record(directory) and not record.is_closed(directory) and record.claim(directory):
         record.release(directory)

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from runbook._util.wording import first
 from runbook.outcomes import Outcome
 from runbook.records.history import ChapterHistory, History, SectionHistory, last_runs
-from runbook.wording import first
 
 NAMED = 12
 """Maximum number of sections or hosts that a line names."""

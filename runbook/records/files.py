@@ -11,8 +11,8 @@ from contextlib import ExitStack, contextmanager
 from io import BufferedReader
 from pathlib import Path
 
+from runbook._util.hashing import stream_sha256
 from runbook.errors import RecordError
-from runbook.hashing import stream_sha256
 
 TEMPORARY = ".unfinished-"
 """Prefix of the names of files that are still being written."""

@@ -24,8 +24,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from runbook._util.hashing import sha256
 from runbook.errors import RecordError
-from runbook.hashing import sha256
 from runbook.records import fast_json, files
 
 GENESIS = "0" * 64

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
+from runbook._util.interactive import operator
 from runbook.errors import ParameterError, RecordError
-from runbook.interactive import operator
 from runbook.outcomes import Outcome
 
 VARIABLE = "RUNBOOK_NOTIFY"

@@ -19,9 +19,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from runbook import __version__
+from runbook._util.interactive import operator
+from runbook._util.paths import RECORD_VARIABLE, open_regular
 from runbook.errors import NoSuchRecord, RecordError
-from runbook.interactive import operator
-from runbook.paths import RECORD_VARIABLE, open_regular
 from runbook.records import files, journal
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED, Entry, Journal

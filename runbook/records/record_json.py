@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.outcomes import verdict
 from runbook.records import fast_json, record
 from runbook.records.coverage import Coverage

@@ -12,6 +12,7 @@ from itertools import chain
 from pathlib import Path
 
 from runbook import outcomes
+from runbook._util.wording import FURTHER_GATES, first
 from runbook.records import templates
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals, may_ask_again
@@ -24,7 +25,6 @@ from runbook.records.timeline import timelines
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.remote.modes import DIFFERING, Status
-from runbook.wording import FURTHER_GATES, first
 
 COLUMNS = 12
 """Maximum number of hosts that have a column of their own in the table of a section."""

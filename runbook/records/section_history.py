@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from runbook import outcomes
+from runbook._util.wording import plural
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
-from runbook.wording import plural
 
 
 @dataclass

@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.outcomes import Outcome
 from runbook.records import fast_json, record_json
 from runbook.records.record import RECORD, SEAL

@@ -13,13 +13,13 @@ from rich.table import Table
 from rich.text import Text
 
 from runbook import outcomes
+from runbook._util.wording import chapter_heading
 from runbook.outcomes import Outcome
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
-from runbook.wording import chapter_heading
 
 
 @dataclass(frozen=True, repr=False)

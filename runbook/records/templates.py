@@ -14,9 +14,9 @@ from typing import Any
 import jinja2
 from markupsafe import Markup
 
-from runbook.stdio import VISIBLE
+from runbook._util.stdio import VISIBLE
+from runbook._util.wording import duration
 from runbook.views.marks import MARKS
-from runbook.wording import duration
 
 HERE = Path(__file__).parent
 _CONTROLS = re.compile("[" + "".join(chr(code) for code in VISIBLE if chr(code) != "\r") + "]")

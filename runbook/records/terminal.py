@@ -9,12 +9,12 @@ from typing import Any, NamedTuple
 from rich.text import Text
 
 from runbook import outcomes
+from runbook._util.wording import duration, first
 from runbook.records.coverage import Coverage
 from runbook.records.grouping import alike, diff_lines, kind_of
 from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.views.marks import MARKS
-from runbook.wording import duration, first
 
 DIFF_STYLES = {"in": "green", "out": "red", "hunk": "cyan", "head": "dim", "same": ""}
 HOSTS = 12

@@ -15,8 +15,8 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
+from runbook._util.hashing import sha256
 from runbook.errors import RecordError
-from runbook.hashing import sha256
 from runbook.records import attempts, fast_json, files, journal, record, record_json
 from runbook.records.journal import MALFORMED, Fault, ParsedJournal
 from runbook.records.record import FORMAT, RECORD, REPORT, SEAL

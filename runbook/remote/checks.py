@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import (
     BecomeFailed,
     CheckFailed,

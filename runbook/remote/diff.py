@@ -6,7 +6,7 @@ import difflib
 import re
 from collections.abc import Callable, Mapping
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.secrets import mask, mask_message, redact
 
 ABSENT = "-"

@@ -13,13 +13,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.paths import RECORD_VARIABLE
+from runbook._util.wording import first, plural
 from runbook.errors import RUN_AGAIN, ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.facts.as_found import AsFound
 from runbook.facts.files import FileText, text_of
-from runbook.paths import RECORD_VARIABLE
 from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.fetching import host_facts
@@ -44,7 +45,6 @@ from runbook.remote.ssh.shell import Piece, question, quote
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_on
-from runbook.wording import first, plural
 
 T = TypeVar("T")
 

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self, TypeVar
 
+from runbook._util.wording import first
 from runbook.events import emit
 from runbook.remote.diff import masked_diff
 from runbook.remote.modes import Mode, Status
 from runbook.secrets import mask_message
 from runbook.views.marks import LITERAL, MARKS, Mark, Tone
-from runbook.wording import first
 
 # Importing rich takes longer than the work on a few hosts, so it is imported only to show something.
 if TYPE_CHECKING:

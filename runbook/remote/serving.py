@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.facts import Found, HostFacts
 from runbook.facts.listeners import ListeningSockets
 from runbook.remote.hosts import Hosts, Output

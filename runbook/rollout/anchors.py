@@ -19,6 +19,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError, KazooException, NodeExistsError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
+from runbook._util.wording import first, plural
 from runbook.errors import SecretError
 from runbook.records import index, record, verification
 from runbook.records.history import History
@@ -27,7 +28,6 @@ from runbook.remote.ssh.shell import quote
 from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
-from runbook.wording import first, plural
 
 KEPT = 100
 """The number of anchors that the znode keeps."""

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.records.history import History
 from runbook.secrets import mask_message
 from runbook.site import Site

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
+from runbook._util.interactive import is_kernel
 from runbook.errors import RecordError
 from runbook.events import Note
-from runbook.interactive import is_kernel
 from runbook.records import files
 from runbook.records.journal import MALFORMED
 

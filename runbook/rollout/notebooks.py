@@ -16,9 +16,9 @@ from papermill.iorw import load_notebook_node
 from papermill.parameterize import parameterize_notebook
 
 from runbook import own
+from runbook._util.hashing import file_sha256
+from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
-from runbook.hashing import file_sha256
-from runbook.paths import from_notebook
 from runbook.rollout import loaded, outline
 from runbook.rollout.kernels import engine
 from runbook.rollout.masking import secret_references

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from runbook._util.paths import may_import_from_here
 from runbook.errors import RunbookError
-from runbook.paths import may_import_from_here
 
 ATTRIBUTE = "section_number"
 """The attribute in which `@section` keeps the number of a method, or the function that returns it."""

@@ -7,7 +7,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypedDict
 
-from runbook.paths import upwards
+from runbook._util.paths import upwards
 from runbook.records.choices import choices_of
 from runbook.remote.engine.choices import Choices
 from runbook.remote.modes import Mode

@@ -27,11 +27,11 @@ from nbformat import NotebookNode
 from rich.console import Console
 
 from runbook import own, settings
+from runbook._util.paths import from_notebook
 from runbook.errors import LockHeld, LockUnavailable, RecordError
 from runbook.facts.cache import FactStore
 from runbook.outcomes import EXIT_STATUSES as EXIT_STATUSES
 from runbook.outcomes import Outcome
-from runbook.paths import from_notebook
 from runbook.records import files, journal, record
 from runbook.records.briefing import changes, failures
 from runbook.records.briefing.shown import ShownRecord

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from runbook import sockets
+from runbook._util import sockets
+from runbook._util.hashing import file_sha256
 from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.facts.cache import FactStore
-from runbook.hashing import file_sha256
 from runbook.remote.engine.choices import Choices
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.request import GateAnswer, GateRequest

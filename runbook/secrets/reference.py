@@ -13,8 +13,8 @@ from typing import Any, ClassVar, TypeGuard
 from pydantic import GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
+from runbook._util.paths import NotLocal, NotText, decode, local_path, open_regular
 from runbook.errors import SecretError, install_hint
-from runbook.paths import NotLocal, NotText, decode, local_path, open_regular
 from runbook.secrets.redaction import SHORTEST, Secret, register
 
 LONGEST = 65536

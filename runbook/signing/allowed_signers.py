@@ -14,8 +14,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
+from runbook._util.paths import NotText, decode, read_regular
 from runbook.errors import SigningError
-from runbook.paths import NotText, decode, read_regular
 from runbook.signing.keys import TYPE, SshPublicKey, fingerprint
 
 NAMESPACE = "runbook"

@@ -14,7 +14,7 @@ import json
 from dataclasses import dataclass, replace
 from typing import Any
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.signing.keys import SigningKey, SshPublicKey
 
 IN_TOTO = "application/vnd.in-toto+json"

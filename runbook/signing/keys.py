@@ -21,8 +21,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_public_key,
 )
 
+from runbook._util.paths import read_regular
 from runbook.errors import SigningError
-from runbook.paths import read_regular
 
 if TYPE_CHECKING:
     from paramiko import Agent

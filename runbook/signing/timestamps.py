@@ -13,8 +13,8 @@ from pathlib import Path
 import requests
 import urllib3
 
+from runbook._util.hashing import sha256
 from runbook.errors import SigningError
-from runbook.hashing import sha256
 
 PATIENCE = 10.0
 """Seconds to wait for the authority to connect, and for its answer."""

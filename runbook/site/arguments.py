@@ -22,8 +22,8 @@ from typing import Annotated, TypeVar
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, PlainValidator, ValidationError, ValidationInfo
 
+from runbook._util.paths import STORE_HINT
 from runbook.errors import ParameterError
-from runbook.paths import STORE_HINT
 from runbook.site.errors import record_errors
 from runbook.site.roles import Role
 from runbook.site.schema import BackupParameters, HostParameters, Parameters

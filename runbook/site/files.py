@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Iterator, Mapping
 
+from runbook._util.hashing import file_sha256
 from runbook.errors import Problem
-from runbook.hashing import file_sha256
 from runbook.site.errors import did_you_mean
 from runbook.site.roles import Role
 from runbook.site.schema import ArtifactParameters, ImageParameters, SiteParameters

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
+from runbook._util.wording import plural
 from runbook.errors import Problem
 from runbook.site import app_fields, apps, as_found
 from runbook.site.declared import DECLARED_IN, DaemonRole
@@ -32,7 +33,6 @@ from runbook.site.schema import (
 )
 from runbook.site.values import shortened, why_unversioned
 from runbook.site.yaml_source import Location, ParameterFile, as_location
-from runbook.wording import plural
 
 Violation = tuple[Location | str, str, str]
 """The arguments of `ParameterFile.problem`: the location or dotted name of the field, the message, and the hint."""

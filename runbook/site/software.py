@@ -14,8 +14,8 @@ from typing import Annotated, Any
 
 import msgspec
 
+from runbook._util.paths import read_regular
 from runbook.errors import ParameterError, Problem
-from runbook.paths import read_regular
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import ArtifactParameters, SiteParameters
 from runbook.site.values import with_tag

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from runbook._util.paths import NotText, decode, read_regular
 from runbook.errors import ParameterError, Problem
-from runbook.paths import NotText, decode, read_regular
 from runbook.site import characters
 from runbook.site.limits import LARGEST, LARGEST_FILE, LONGEST_NUMBER, MOST_PROBLEMS, SMALLEST
 
@@ -135,7 +135,7 @@ def unreadable(path: Path, line: int, message: str, hint: str) -> ParameterError
 
 
 def read_text(path: Path, largest: int = LARGEST_FILE) -> str:
-    """Return the text of a file that a person wrote; `runbook.paths.decode` names the encodings.
+    """Return the text of a file that a person wrote; `runbook._util.paths.decode` names the encodings.
 
     Raises ParameterError if it cannot be read, is not a regular file (a device or a FIFO would never end), is longer
     than `largest` bytes, or has an encoding that cannot be known.

@@ -21,8 +21,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from runbook._util.paths import read_regular
 from runbook.errors import COMMAND_LINE, ParameterError
-from runbook.paths import read_regular
 from runbook.signing.allowed_signers import matches
 from runbook.site.errors import did_you_mean
 from runbook.site.ssh_keywords import ALIASES, CHOICES, IGNORED, LISTS, OTHER_TRUST, SINGLE, USED

@@ -19,7 +19,7 @@ from typing import Annotated
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, WrapValidator
 from pydantic_core import PydanticCustomError
 
-from runbook.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path
+from runbook._util.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path
 from runbook.site.characters import lookalike
 
 LONGEST_PATH, LONGEST_NAME = 4000, 255
@@ -116,7 +116,7 @@ def _lasting_path(text: str, info: ValidationInfo) -> str:
 
 
 def checked_path(text: str, base: Path = Path(), *, is_input: bool = False, hint: str = LOCAL_HINT) -> Path:
-    """In a validator: return `runbook.paths.local_path`, or raise a `refusal`."""
+    """In a validator: return `runbook._util.paths.local_path`, or raise a `refusal`."""
     try:
         return local_path(text, base, is_input=is_input, hint=hint)
     except NotLocal as error:

@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest, FileText, HostFile, LinkStatus, PathStatus, WrongLabel
 from runbook.facts.paths import LARGEST
-from runbook.hashing import sha256
 from runbook.remote.diff import Differences, before_after, compare_values, described, lines_of, unified_diff
 from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
 from runbook.remote.ssh.shell import heredoc, quote

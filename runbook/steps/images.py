@@ -17,14 +17,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from runbook._util.hashing import file_sha256, sha256
+from runbook._util.paths import cached_until_modified
 from runbook.errors import StepFailed
 from runbook.facts import Found, HostFacts, Missing, Unknown
 from runbook.facts.docker import DockerInfo, docker_daemon
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest
 from runbook.facts.images import InspectedImage
-from runbook.hashing import file_sha256, sha256
-from runbook.paths import cached_until_modified
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change, Step, host_of

@@ -12,7 +12,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import IO
 
-from runbook.paths import open_regular
+from runbook._util.paths import open_regular
 
 MAGIC = b"\x8e\xad\xe8\x01\0\0\0\0"
 LEAD_SIZE = 96

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
+from runbook._util.wording import first
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
@@ -22,7 +23,6 @@ from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.installing import require_rpm
 from runbook.steps.requirements import require_fit
 from runbook.steps.rpm_header import CONFIG, GHOST, Tag, header_of
-from runbook.wording import first
 
 if TYPE_CHECKING:
     from runbook.site.software import SavedPackage, Software

@@ -15,13 +15,13 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
+from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, HostFile, PathStatus, RealPath
 from runbook.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.hashing import sha256
 from runbook.remote.diff import Differences, unified_diff
 from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
 from runbook.remote.ssh.shell import quote

@@ -9,11 +9,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.hashing import sha256
+from runbook._util.paths import read_regular
 from runbook.errors import BackupError, RecordError
 from runbook.events import emit_progress
-from runbook.hashing import sha256
-from runbook.paths import read_regular
 from runbook.records import files
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.signing.envelope import Envelope

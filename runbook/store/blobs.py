@@ -16,9 +16,9 @@ from typing import IO
 
 import msgspec
 
+from runbook._util.paths import open_regular, read_regular
 from runbook.errors import BackupError
 from runbook.events import reported
-from runbook.paths import open_regular, read_regular
 from runbook.records.files import sync_directory
 from runbook.store.compression import SAMPLE, compressed, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients

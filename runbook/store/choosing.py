@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+from runbook._util.wording import first
 from runbook.events import Note, NoteLevel
 from runbook.store.backup import Backup
 from runbook.store.losses import losses
 from runbook.store.manifest import BackupManifest
-from runbook.wording import first
 
 WantedItems = Mapping[str, Callable[[str], bool]]
 """For a part of which only some items are wanted: the function that returns whether an item is one of them."""

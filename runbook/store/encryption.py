@@ -15,9 +15,9 @@ import pyrage
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
+from runbook._util.hashing import sha256
+from runbook._util.paths import NotText, decode, read_regular
 from runbook.errors import BackupError
-from runbook.hashing import sha256
-from runbook.paths import NotText, decode, read_regular
 
 _LARGEST_KEY_FILE = 1 << 20
 _AHEAD = 32

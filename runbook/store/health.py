@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from runbook.wording import first
+from runbook._util.wording import first
 
 _NO_CONTENT = ("database ", "account ", "view ", "trigger ", "procedure ", "function ", "event ", "maintenance ")
 """The kinds of items that are created again on a server that has lost its data, or that end by themselves."""

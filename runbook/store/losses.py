@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from runbook._util.wording import first
 from runbook.store.manifest import BackupManifest
-from runbook.wording import first
 
 _STATEFUL = ("apps", "data", "database", "registry", "znodes")
 

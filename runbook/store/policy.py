@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 
+from runbook._util.wording import plural
 from runbook.site.schema import KeepParameters
 from runbook.store.backup import Backup
 from runbook.store.proofs import refuted
-from runbook.wording import plural
 
 UNLIMITED = -1
 OLDEST = "oldest "

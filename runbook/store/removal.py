@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from runbook._util.wording import first
 from runbook.errors import BackupError
 from runbook.records import files
 from runbook.store.attempts import unfinished_restores
@@ -12,7 +13,6 @@ from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
 from runbook.store.layout import BACKUP_NAME, TIME
 from runbook.store.retention import Retention
-from runbook.wording import first
 
 
 def remove(store: StoreDirectory, names: Collection[str], losing: Mapping[str, Collection[str]]) -> int:

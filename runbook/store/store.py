@@ -14,8 +14,8 @@ from pathlib import Path
 
 from filelock import FileLock, Timeout
 
+from runbook._util.paths import read_regular
 from runbook.errors import BackupError, NoSuchBackups
-from runbook.paths import read_regular
 from runbook.records import files
 from runbook.store import choosing, removal
 from runbook.store.attempts import unfinished_restores

@@ -11,9 +11,9 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from runbook._util.wording import plural
 from runbook.views import svg
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 if TYPE_CHECKING:
     import pandas as pd

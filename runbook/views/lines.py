@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from runbook.stdio import VISIBLE
+from runbook._util.stdio import VISIBLE
 
 if TYPE_CHECKING:  # the engine imports this module, and rich takes longer than its work on a few hosts
     from rich.text import Text

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from runbook.stdio import VISIBLE
+from runbook._util.stdio import VISIBLE
 
 
 class SafeConsole(Console):

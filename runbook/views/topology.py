@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from html import escape
 
+from runbook._util.wording import first
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.views.marks import Tone, mark_of
-from runbook.wording import first
 
 WIDTH = 1000
 MARGIN = 20

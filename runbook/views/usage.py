@@ -11,8 +11,8 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from runbook._util.wording import number
 from runbook.views import svg
-from runbook.wording import number
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -18,9 +18,9 @@ from typing import Any
 import jinja2
 
 from runbook import __version__
+from runbook._util.hashing import sha256
+from runbook._util.paths import MANIFEST as MANIFEST
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
-from runbook.hashing import sha256
-from runbook.paths import MANIFEST as MANIFEST
 from runbook.site import Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config
 

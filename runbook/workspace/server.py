@@ -17,8 +17,9 @@ from secrets import token_urlsafe
 from types import FrameType
 from typing import Any
 
-from runbook import own, sockets
-from runbook.paths import upwards
+from runbook import own
+from runbook._util import sockets
+from runbook._util.paths import upwards
 from runbook.records import record
 from runbook.remote.modes import Mode
 from runbook.rollout import signals

@@ -9,6 +9,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from runbook._util.wording import duration
 from runbook.outcomes import Outcome
 from runbook.records import files, record
 from runbook.records.coverage import Coverage
@@ -16,7 +17,6 @@ from runbook.records.history import ChapterHistory, History
 from runbook.remote.modes import Mode
 from runbook.rollout import outline
 from runbook.views.marks import UNFINISHED, Tone, mark_of
-from runbook.wording import duration
 
 NOT_RUN, NOT_FINISHED = "not run", "not finished"
 

@@ -18,8 +18,8 @@ import nbformat
 import pytest
 import yaml
 
+from runbook._util.concurrency import poll
 from runbook.chapter import Chapter
-from runbook.concurrency import poll
 from runbook.errors import ChapterFailed, DriftFound, ServiceError
 from runbook.remote.gates.consent import Consent
 from runbook.rollout.approvals.plan_limit import limit_of

@@ -16,10 +16,10 @@ from chapters import CHECKOUT, NOTEBOOKS, Journal, Operate, changed
 from click.testing import CliRunner
 
 from rehearsal import Lab, Node
-from runbook.board.connections import sources_of
+from runbook._util.concurrency import poll
 from runbook.cli import main
-from runbook.concurrency import poll
 from runbook.errors import ForwardingForbidden
+from runbook.pages.board.connections import sources_of
 from runbook.remote.presence import Presence, listening
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.port_forward import forward_command

@@ -21,7 +21,7 @@ from chapters import CHECKOUT, NOTEBOOKS, Journal, Open, changed, run_notebook
 
 from rehearsal import Lab, Node
 from rehearsal.archive import Entry, pack
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.operations.adopt import Access, adopt
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, secrets_directory

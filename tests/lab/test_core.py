@@ -14,9 +14,9 @@ import pytest
 from asking import Ask, wait_for
 
 from rehearsal import Lab
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, BecomeFailed
-from runbook.hashing import sha256
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status

@@ -18,8 +18,8 @@ from chapters import CHECKOUT, Journal, Operate, changed, is_settled
 from click.testing import CliRunner
 
 from rehearsal import Lab
+from runbook._util.concurrency import poll
 from runbook.cli import main
-from runbook.concurrency import poll
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.site import Site

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from chapters import CHECKOUT, Journal, Operate, changed, is_settled
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.site import Site
 
 pytestmark = pytest.mark.long(part="guides")

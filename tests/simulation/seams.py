@@ -23,7 +23,8 @@ import msgspec
 import pytest
 import urllib3
 
-from runbook import chapter, concurrency, settings
+from runbook import chapter, settings
+from runbook._util import concurrency
 from runbook.errors import HostUnreachable, RunbookError
 from runbook.facts.fact import AnyFact
 from runbook.facts.host import FactBatch

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.site.software import SavedFile, SavedImageArchive, SavedPackage, Software, SoftwareContents
 from runbook.steps.rpm_header import CONFIG, GHOST, MAGIC, RpmHeader, Tag, header_in
 from runbook.store import Backup, Recipients, Store

@@ -30,6 +30,7 @@ from model_host import ModelHost
 from saved_software import write_demanding_package, write_software
 
 import runbook
+from runbook._util.hashing import sha256
 from runbook.chapter import Chapter
 from runbook.facts import Fact
 from runbook.facts.containers import ContainerDetails
@@ -37,7 +38,6 @@ from runbook.facts.host import FactBatch
 from runbook.facts.packages import ProvidedVersions, Providers
 from runbook.facts.processes import ProcessDetails
 from runbook.facts.system import ReaderId
-from runbook.hashing import sha256
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.software import archives as software_archives

@@ -10,7 +10,7 @@ import pytest
 from jupyter_client.manager import KernelManager
 from notebook_runs import SITE, kernel_environment
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.records import record
 from runbook.rollout.kernels.kernelspecs import KERNEL, OwnPython
 
@@ -20,7 +20,7 @@ import signal, threading, time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from ipykernel.kernelapp import IPKernelApp
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.pages.chapter import PageChapter
 from runbook.steps.api import ApiStep
 
@@ -129,7 +129,7 @@ def test_another_kernel_can_print_while_it_closes_the_record(tmp_path):
 def test_calls_on_several_hosts_work_during_the_exit():
     program = """
 import atexit
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 atexit.register(lambda: print(run_concurrently(abs, [-1, -2])))
 """
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)

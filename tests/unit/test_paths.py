@@ -16,9 +16,9 @@ from fleet_sites import working_directory
 from needs import needs_root
 
 from runbook import own
+from runbook._util.paths import MANIFEST, SAFE_VARIABLE, from_notebook, may_import_from_here, upwards
 from runbook.cli import main
 from runbook.errors import ParameterError
-from runbook.paths import MANIFEST, SAFE_VARIABLE, from_notebook, may_import_from_here, upwards
 
 STRANGER = 4711
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook import sockets
+from runbook._util import sockets
 from runbook.errors import RunbookError
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from runbook.wording import clock, duration, first, megabytes, plural, size
+from runbook._util.wording import clock, duration, first, megabytes, plural, size
 
 
 @pytest.mark.parametrize(

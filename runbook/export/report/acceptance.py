@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
+from runbook._util.wording import first
 from runbook.errors import ParameterError, Problem
 from runbook.export.ledger import CAUSES, dotted, leaves
 from runbook.export.plan import ExportPlan
 from runbook.export.reading.sources import SourceItem
 from runbook.export.report.result import ExportReport, ItemReport
 from runbook.site.errors import did_you_mean
-from runbook.wording import first
 
 
 def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:

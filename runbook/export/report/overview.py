@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from runbook._util.wording import first, plural
 from runbook.export.report.result import CauseReport, ExportReport, aligned
-from runbook.wording import first, plural
 
 _FEW = 10  # apps that are listed by name, with their remarks
 _CAUSES = 14

@@ -9,6 +9,7 @@ from typing import Literal, NamedTuple, get_args
 
 import msgspec
 
+from runbook._util.wording import plural
 from runbook.export import addresses, decisions, differences, secret_script
 from runbook.export.kubernetes import old_names
 from runbook.export.ledger import CAUSES, Need, Remark, Treatment, dotted
@@ -18,7 +19,6 @@ from runbook.export.reading.sources import SourceItem
 from runbook.export.report import order
 from runbook.export.report.order import MoveStep
 from runbook.records import templates
-from runbook.wording import plural
 
 Readiness = Literal["ready", "needs a decision", "blocked", "skipped", "stays on Marathon"]
 RemarkState = Literal["open", "accepted by field", "accepted", "note"]

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.operations.adopt.listing import ListedDaemon, read_lists
 from runbook.operations.adopt.protection import protected
 from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer

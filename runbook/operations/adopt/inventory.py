@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.facts.system import DaemonSupport, SupportLevel
 from runbook.operations.adopt.apps import has_mysql_data, mysql_id
 from runbook.operations.adopt.discovery import Discovery, is_address
@@ -21,7 +22,6 @@ from runbook.services.marathon.temporary import is_temporary
 from runbook.services.registry.as_app import is_registry
 from runbook.site import ROLES, Role, Site
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 UNKNOWN = "unknown"
 _SHORT = {SupportLevel.READ: "read", SupportLevel.CHANGE: "read, change", SupportLevel.INSTALL: "read, change, install"}

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from runbook._util.wording import first, plural
 from runbook.facts.system import SupportLevel
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt.inventory import FoundService, ServiceInventory
@@ -13,7 +14,6 @@ from runbook.secrets import redact
 from runbook.site import ROLES
 from runbook.views.lines import Line, paragraphs, plain
 from runbook.views.marks import MARKS
-from runbook.wording import first, plural
 
 ROWS, COLUMNS = 30, 100
 """The screen that a summary fits."""

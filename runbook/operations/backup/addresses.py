@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import EndpointUnreachable
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.site import HostParameters, Site

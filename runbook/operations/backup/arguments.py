@@ -12,6 +12,7 @@ from typing import Annotated, NoReturn
 
 from pydantic import AfterValidator, PlainValidator, ValidationInfo
 
+from runbook._util.wording import first
 from runbook.errors import BackupError, ParameterError, SigningError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
@@ -33,7 +34,6 @@ from runbook.site.errors import did_you_mean
 from runbook.site.values import refusal
 from runbook.store import Backup, Identities, Store
 from runbook.store.choosing import WantedItems
-from runbook.wording import first
 
 _SELECTORS = {
     "apps": ("apps", ("app",)),

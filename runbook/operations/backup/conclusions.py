@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from runbook._util.wording import first, size
 from runbook.operations.backup.part import Difference
 from runbook.operations.backup.software.inventory import ONLY_RPM
 from runbook.records.conclusion import Conclusion
 from runbook.store.manifest import BackupManifest
-from runbook.wording import first, size
 
 UNSELECTED = "the part "
 """Precedes the name of a part among what a backup does not cover."""

@@ -13,7 +13,8 @@ from typing import Any
 
 import pandas as pd
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first, plural
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable
 from runbook.events import Note
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, members
@@ -37,7 +38,6 @@ from runbook.services.syslog.steps import rotation_path
 from runbook.site import HostParameters, Site
 from runbook.steps import Directory, File
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural
 
 RESTORE_CONFIGURATION = "restore-configuration"
 """The gate before files of a backup are written to hosts."""

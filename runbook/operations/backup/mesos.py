@@ -16,6 +16,7 @@ from urllib.parse import quote
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.errors import NoLeader, ServiceError
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -27,7 +28,6 @@ from runbook.services.mesos.election import RECOVERED
 from runbook.services.mesos.maintenance import SCHEDULE
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
-from runbook.wording import plural
 
 RESTORE_MESOS = "restore-mesos"
 """The gate before machines are scheduled for maintenance or quotas are set, either of which can withhold resources."""

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 
+from runbook._util.wording import plural
 from runbook.errors import BackupError
 from runbook.site.times import NotATime, read_time
 from runbook.store import Backup, Store
 from runbook.store.layout import BACKUP_NAME, TIME
-from runbook.wording import plural
 
 _HINT = 'write it like "today 14:05", "yesterday 18:00", "2026-11-30 14:05", "14:05 UTC" or "2 hours ago"'
 _HOURS = 48

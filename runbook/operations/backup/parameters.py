@@ -6,10 +6,10 @@ import os
 from pathlib import Path
 from typing import Any
 
+from runbook._util.wording import plural
 from runbook.errors import BackupError
 from runbook.operations.backup.part import Part
 from runbook.store import BackupWriter
-from runbook.wording import plural
 
 
 class ParameterFiles(Part):

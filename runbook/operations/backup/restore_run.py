@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook._util.wording import first, plural
 from runbook.errors import GateRefused, RecordError, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.operations.backup.data.part import RESTORE_DATA
@@ -22,7 +23,6 @@ from runbook.remote.gates.rounds import ROUNDS, cleared
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.store import Backup
-from runbook.wording import first, plural
 
 _BESIDE = {
     RESTORE_DATABASE: "to keep the live tables, restore beside them: --tables or --databases with --into NAME",

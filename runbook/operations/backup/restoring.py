@@ -11,6 +11,7 @@ from typing import Annotated
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.chapter import section
 from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
 from runbook.events import Note, NoteLevel, emit_note
@@ -38,7 +39,6 @@ from runbook.store.choosing import last
 from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import proofs_of, refuted
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 RESTORABLE = {kind.name: kind for kind in PARTS if issubclass(kind, RestorablePart)}
 _AGE = "age of the backup"

@@ -10,6 +10,7 @@ from typing import Any
 import pandas as pd
 from pydantic import StrictBool
 
+from runbook._util.wording import first, plural, size
 from runbook.chapter import section
 from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed
 from runbook.events import Note, emit_note, emit_progress
@@ -37,7 +38,6 @@ from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.choosing import last
 from runbook.store.proofs import ProofResult, keep_proofs
 from runbook.views.tables import Table
-from runbook.wording import first, plural, size
 
 FATAL = (RecordError, LockHeld, LockUnavailable)
 """Errors of the run itself, after which no further part is tried."""

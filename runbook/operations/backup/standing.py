@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from runbook._util.wording import first
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo_order import DATABASE
 from runbook.services.mysql.items import STAGING, UNFINISHED
 from runbook.store.attempts import ItemChange, RestoreAttempt
-from runbook.wording import first
 
 _VERBS = {
     ItemChange.REPLACED: "replaced",

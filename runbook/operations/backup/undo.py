@@ -11,6 +11,7 @@ from pathlib import Path
 import pandas as pd
 from msgspec.structs import replace
 
+from runbook._util.wording import first
 from runbook.errors import BackupError, RecordError
 from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -24,7 +25,6 @@ from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
 from runbook.store.attempts import FORMAT, ItemChange, RestoreAttempt, unfinished_restores
 from runbook.store.manifest import BackupManifest
-from runbook.wording import first
 
 RESTORE_UNSAVED = "restore-unsaved"
 """The gate before something is overwritten of which no copy could be made."""

@@ -11,13 +11,13 @@ from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from runbook._util.wording import first
 from runbook.errors import BackupError
 from runbook.events import Note
 from runbook.operations.backup.selection import BackupSelection
 from runbook.store import Store
 from runbook.store.attempts import ItemChange, RestoreAttempt
 from runbook.store.manifest import BackupManifest
-from runbook.wording import first
 
 DATABASE = "database"
 

@@ -13,11 +13,11 @@ from functools import partial
 from itertools import groupby
 from pathlib import Path
 
-from runbook import wording
+from runbook._util import wording
+from runbook._util.hashing import file_sha256, sha256
+from runbook._util.paths import open_regular
 from runbook.errors import BackupError, NoSuchBackups
-from runbook.hashing import file_sha256, sha256
 from runbook.operations.bundle.contents import COPY_AGAIN
-from runbook.paths import open_regular
 from runbook.records.files import sync_directory
 
 CHUNK = 1 << 20

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from runbook._util.hashing import sha256
 from runbook.errors import BackupError
-from runbook.hashing import sha256
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.signing.envelope import Envelope
 from runbook.store.manifest import Digest, EntryName

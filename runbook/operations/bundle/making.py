@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from runbook import __version__
+from runbook._util.wording import size
 from runbook.errors import BackupError
 from runbook.events import emit_progress, reported
 from runbook.operations.backup.software.harvest import entry_name
@@ -21,7 +22,6 @@ from runbook.operations.bundle.screening import require_no_secrets
 from runbook.records import signatures
 from runbook.store import Backup
 from runbook.store.manifest import check_name
-from runbook.wording import size
 
 
 def contents_of(

@@ -13,18 +13,18 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 
+from runbook._util.hashing import sha256, stream_sha256
+from runbook._util.paths import open_regular
+from runbook._util.wording import plural
 from runbook.errors import BackupError
 from runbook.events import reported
-from runbook.hashing import sha256, stream_sha256
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.bundle import archive, sources
 from runbook.operations.bundle.contents import COPY_AGAIN, LIST, STATEMENT, BundleContents, statement
 from runbook.operations.bundle.making import contents_of
-from runbook.paths import open_regular
 from runbook.records import files
 from runbook.signing.envelope import Envelope
 from runbook.store import Backup
-from runbook.wording import plural
 
 _LARGEST_LIST = 1 << 26
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import yaml
 
+from runbook._util.wording import first
 from runbook.errors import BackupError
 from runbook.operations.backup.archives import ChunkReader
 from runbook.operations.backup.software.harvest import entry_name
@@ -18,7 +19,6 @@ from runbook.operations.backup.software.rebuilding import edited_files
 from runbook.operations.bundle.archive import Member
 from runbook.secrets import literals, words
 from runbook.steps.rpm_header import RpmHeader, header_in
-from runbook.wording import first
 
 _HARMLESS = re.compile(r"/etc/mesos-(master|slave|agent)/(quorum|work_dir)")
 """Files that a rollout edits, and that hold a number or a path."""

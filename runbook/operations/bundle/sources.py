@@ -17,8 +17,9 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import runbook
+from runbook._util.hashing import file_sha256
+from runbook._util.wording import first
 from runbook.errors import BackupError, StepFailed
-from runbook.hashing import file_sha256
 from runbook.operations.backup.software.harvest import PART, entry_name, is_checked
 from runbook.operations.backup.software.parsing import parse_image, parsed
 from runbook.operations.bundle.archive import Member
@@ -26,7 +27,6 @@ from runbook.records import record
 from runbook.secrets import mask
 from runbook.site.software import CONTENTS
 from runbook.store import Backup
-from runbook.wording import first
 
 PACKAGES = entry_name("packages")
 EXTRAS = ("fleet", "query")

@@ -15,7 +15,7 @@ from dataclasses import replace
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import Permissions
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Severity
 from runbook.services.common.daemon.protection import Protection

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import humanize
 
+from runbook._util.wording import first, plural
 from runbook.causes.thresholds import Thresholds
 from runbook.errors import BackupError
 from runbook.facts import Unknown
@@ -25,7 +26,6 @@ from runbook.store.attempts import unfinished_restores
 from runbook.store.losses import losses
 from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import ProofResult, proofs_of, refuted
-from runbook.wording import first, plural
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
 PROVE = "run `runbook backup verify DIR --restore SITE`"

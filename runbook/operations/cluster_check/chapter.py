@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from types import MappingProxyType
 
+from runbook._util.concurrency import run_concurrently
 from runbook.causes import ClusterReading, baseline
 from runbook.causes.baseline import Baseline
 from runbook.causes.diagnosis import check_everything, for_site
 from runbook.causes.thresholds import Thresholds
 from runbook.chapter import Chapter, section
-from runbook.concurrency import run_concurrently
 from runbook.errors import DriftFound
 from runbook.facts import Found
 from runbook.facts.system import ProgramVersion

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from runbook._util.concurrency import run_concurrently
 from runbook.causes import ClusterReading
-from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
 from runbook.facts.system import BOOT_ID

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable
 
+from runbook._util.wording import plural
 from runbook.findings import Finding, Severity, by_cause
-from runbook.wording import plural
 
 
 def verdict(site: str, troubles: Iterable[Finding], findings: Iterable[Finding], left_out: Collection[str]) -> str:

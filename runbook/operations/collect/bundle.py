@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from runbook.hashing import file_sha256
+from runbook._util.hashing import file_sha256
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.records.files import writing
 

@@ -10,10 +10,11 @@ from datetime import UTC, datetime
 
 import pandas as pd
 
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first, plural, size
 from runbook.causes import ClusterReading
 from runbook.causes.diagnosis import find_causes
 from runbook.chapter import Chapter, section
-from runbook.concurrency import run_concurrently
 from runbook.errors import CheckFailed
 from runbook.events import emit_progress
 from runbook.findings import Finding, Findings
@@ -29,7 +30,6 @@ from runbook.remote.ssh.shell import facts
 from runbook.site import HostParameters
 from runbook.site.arguments import HostNames, Moment, OperationArguments, Positive
 from runbook.views.tables import Table
-from runbook.wording import first, plural, size
 
 MEGABYTE = 1_000_000
 

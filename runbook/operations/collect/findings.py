@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from runbook._util.wording import first, plural
 from runbook.findings import Finding, Severity
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.operations.collect.timeline import Incident
-from runbook.wording import first, plural
 
 
 def of_host(host: str, sources: Iterable[SourceOutput]) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ from copy import deepcopy
 from functools import partial
 from itertools import takewhile
 
+from runbook._util.wording import first, plural
 from runbook.chapter import section
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import Note, emit_note
@@ -40,7 +41,6 @@ from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
 from runbook.views.tables import Table
-from runbook.wording import first, plural
 
 __all__ = ["DRAIN", "INTERRUPT", "SIZES", "DrainSlaves", "ReturnSlaves", "SlaveOperation"]
 

@@ -19,6 +19,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import IO
 
+from runbook._util.wording import duration
 from runbook.errors import LockHeld, RecordError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.remote.changing import begin_change
@@ -28,7 +29,6 @@ from runbook.remote.results import StepResult
 from runbook.rollout.locks.lock_files import lock_files
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
-from runbook.wording import duration
 
 LABEL = "command"
 HEARTBEAT = 5.0

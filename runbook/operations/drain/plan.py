@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.operations.drain.placement import Effect, TaskMove, consequences_table, data_at_stake
 from runbook.operations.drain.surplus import Surplus
 from runbook.remote.gates.request import GateRequest
@@ -14,7 +15,6 @@ from runbook.services.common.daemon.costs import INTERRUPT as INTERRUPT
 from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.deployments import CHANGE
 from runbook.services.marathon.model import MarathonApp
-from runbook.wording import plural
 
 DRAIN = "drain-slave"
 """The gate before the tasks of a slave are moved."""

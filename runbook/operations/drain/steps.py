@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from runbook._util.wording import first, plural
 from runbook.errors import StepFailed
 from runbook.events import emit_note
 from runbook.operations.drain.surplus import Scaling
@@ -25,7 +26,6 @@ from runbook.services.mesos.reset import describe_loss
 from runbook.services.mesos.slaves import gated
 from runbook.steps import Service
 from runbook.steps.services import starts
-from runbook.wording import first, plural
 
 ROUNDS = 8
 """Maximum number of scale-up rounds per app. Each task that Marathon places on the draining slave needs one more."""

@@ -10,8 +10,8 @@ from typing import Annotated
 
 import pandas as pd
 
+from runbook._util.concurrency import run_concurrently
 from runbook.chapter import section
-from runbook.concurrency import run_concurrently
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
 from runbook.operations.arguments import Validation
 from runbook.operations.drain.placement import DrainForecast

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from runbook._util.wording import duration
 from runbook.remote.checks import CheckOutcome
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.maintenance import MachineState
 from runbook.site import HostParameters
-from runbook.wording import duration
 
 COUNTERS = ("master/slave_removals", "master/recovery_slave_removals")
 """The metrics of removed slaves. In Mesos 0.28.0, a slave that misses a failover counts only in the second."""

@@ -13,6 +13,7 @@ from ipaddress import ip_address, ip_network
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.errors import NoLeader
 from runbook.operations.drain.placement import DrainForecast, TaskMove, consequences_table
 from runbook.operations.drain.plan import ending_tasks, leaving_data
@@ -29,7 +30,6 @@ from runbook.services.mesos.flags import duration, flag_value
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
-from runbook.wording import plural
 
 ELECTED: tuple[Role, ...] = ("zookeeper", "mesos_master", "marathon")
 """The roles that elect a leader."""

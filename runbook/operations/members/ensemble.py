@@ -15,6 +15,7 @@ from functools import partial
 
 from kazoo.exceptions import ConnectionLoss, NoAuthError
 
+from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.operations.lost import CLAIM, PATIENCE
 from runbook.operations.members import steps
@@ -36,7 +37,6 @@ from runbook.services.zookeeper.steps import MemberService, identity, service, s
 from runbook.site import HostParameters, Site
 from runbook.steps import Lines
 from runbook.steps.api import ApiStep
-from runbook.wording import plural
 
 _CONFIG = "/zookeeper/config"
 _DYNAMIC = ((r"\s*dynamicConfigFile\b", ""), (r"\s*reconfigEnabled\b", "reconfigEnabled=true"))

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.chapter import section
 from runbook.errors import StepFailed
 from runbook.operations.arguments import PreviousFile, Validation, previous_site, with_former_hosts
@@ -45,7 +46,6 @@ from runbook.site.arguments import Names, OperationArguments
 from runbook.site.values import Switch
 from runbook.steps import Absent, File
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 MOVE = "move-registry"
 """The gate before the former registry becomes read-only."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note, emit_progress
 from runbook.facts.containers import InspectedContainer
@@ -26,7 +27,6 @@ from runbook.services.registry.names import ImageName
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 from runbook.steps.container_host import named_container
-from runbook.wording import plural
 
 RETIRE = "retire-registry"
 """The gate before the containers of the former registry and its web UI are stopped."""

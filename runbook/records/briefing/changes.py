@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from runbook import outcomes
+from runbook._util.wording import plural
 from runbook.records.briefing import diffs
 from runbook.records.briefing.shared_changes import SharedChange, shared_changes
 from runbook.records.briefing.shown import ShownRecord
@@ -13,7 +14,6 @@ from runbook.remote.engine.prediction import is_idle
 from runbook.remote.modes import Status
 from runbook.views.lines import Line
 from runbook.views.marks import MARKS
-from runbook.wording import plural
 
 ROOM = 16
 """Maximum number of lines for the changes that were made. What is still to be decided on is never summed up."""

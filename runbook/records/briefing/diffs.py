@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from runbook._util.wording import plural
 from runbook.records.grouping import diff_lines
 from runbook.views.lines import Line
-from runbook.wording import plural
 
 LONGEST = 24
 """Maximum number of rows of a diff that only adds, as that of a new file. One that removes anything is never cut."""

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook._util.wording import FURTHER_GATES
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.expected_gates import expected_approvals, may_ask_again
 from runbook.records.journal import Entry
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.views.lines import Line
-from runbook.wording import FURTHER_GATES
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:

@@ -9,11 +9,11 @@ from functools import cached_property
 from pathlib import Path
 
 from runbook import outcomes
-from runbook.paths import upwards
+from runbook._util.paths import upwards
+from runbook._util.wording import first
 from runbook.records.history import ChapterHistory, History, SectionHistory
 from runbook.remote.modes import Mode
 from runbook.views.tables import WIDEST
-from runbook.wording import first
 
 NAMED = 5
 """Maximum number of hosts that a line names."""

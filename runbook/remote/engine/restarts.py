@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook._util.wording import first
 from runbook.errors import CheckFailed, HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.facts.fact import FactUnknown
@@ -19,7 +20,6 @@ from runbook.remote.modes import Status
 from runbook.remote.ssh.state_directory import state_path
 from runbook.secrets import mask
 from runbook.views.excerpts import notable, relevant
-from runbook.wording import first
 
 _MOMENTARY = 5.0
 """Seconds for which the check of a daemon that is well may fail, as during an election."""

@@ -12,7 +12,8 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
 from runbook.errors import CheckFailed, RecordError, RunbookError, StepFailed
 from runbook.events import emit
 from runbook.facts.fact import AnyFact
@@ -29,7 +30,6 @@ from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.modes import Status
 from runbook.remote.results import BAD, StepResult
 from runbook.remote.ssh.connection import OPENING
-from runbook.wording import first
 
 HostCheck = Callable[[str], CheckOutcome]
 """Evaluates a claim about the host with a name."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.guarding import CallGuards
 from runbook.remote.engine.rollback import DaemonHealth
 from runbook.remote.engine.run import HostRun
 from runbook.site import HostParameters
-from runbook.wording import first
 
 _Check = Callable[[HostParameters], CheckOutcome]
 

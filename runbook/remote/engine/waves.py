@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.checks import Precondition, require
 from runbook.remote.engine.limited import LimitedWaves

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from typing import TYPE_CHECKING, TypeVar
 
+from runbook._util.interactive import is_interactive, operator
 from runbook.errors import GateRefused, SigningError
 from runbook.events import emit, emit_progress
-from runbook.interactive import is_interactive, operator
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.cost import GateCost

@@ -6,9 +6,9 @@ import textwrap
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from runbook._util.wording import first, plural
 from runbook.remote.gates.cost import AppCost, GateCost, SharedConsequence
 from runbook.views.lines import INDENT, Line
-from runbook.wording import first, plural
 
 NAMED = 5
 """Maximum number of hosts, volumes or ids in a line."""

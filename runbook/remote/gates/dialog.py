@@ -19,7 +19,7 @@ import traitlets
 from IPython.core.getipython import get_ipython
 from IPython.display import HTML, display
 
-from runbook.interactive import operator
+from runbook._util.interactive import operator
 from runbook.remote.gates.request import RECORDED, GateAnswer, GateRequest
 from runbook.secrets import redact
 from runbook.views.marks import LITERAL, MARKS

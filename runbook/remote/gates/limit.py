@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass, field, replace
 
+from runbook._util.hashing import sha256
 from runbook.events import emit
-from runbook.hashing import sha256
 from runbook.remote.diff import masked_diff
 from runbook.remote.gates.cost import STEP_COLUMNS
 from runbook.remote.gates.request import GateRequest

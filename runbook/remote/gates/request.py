@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.remote.gates.cost import STEP_COLUMNS, GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.secrets import mask_message

@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives import serialization
 from paramiko.agent import AgentKey, AgentSSH
 from paramiko.pkey import PublicBlob
 
+from runbook._util.paths import read_regular
 from runbook.errors import AuthenticationRefused
-from runbook.paths import read_regular
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.transport import CERTIFICATE, LONGEST_KEY, private_key
 

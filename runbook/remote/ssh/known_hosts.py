@@ -23,8 +23,8 @@ from pathlib import Path
 import paramiko
 from paramiko.hostkeys import HostKeyEntry, InvalidHostKey
 
+from runbook._util.paths import cached_until_modified, read_regular
 from runbook.errors import HostKeyChanged, HostKeyRevoked, HostKeyUnknown
-from runbook.paths import cached_until_modified, read_regular
 from runbook.remote.ssh.host_certificates import HostCertificate
 from runbook.remote.ssh.login import Login
 from runbook.signing import allowed_signers

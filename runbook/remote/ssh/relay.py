@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 
 import paramiko
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.events import emit_progress
 from runbook.remote.ssh.heartbeat import BEATING

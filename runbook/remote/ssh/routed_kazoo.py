@@ -11,7 +11,7 @@ from typing import Any
 import kazoo.client
 from kazoo.handlers.threading import SequentialThreadingHandler
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import TunnelFailed
 from runbook.remote.ssh.routes import open_connection, pinned
 

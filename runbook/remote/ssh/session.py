@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import paramiko
 
+from runbook._util.wording import plural
 from runbook.errors import (
     BecomeFailed,
     HostTimeout,
@@ -31,7 +32,6 @@ from runbook.remote.ssh.state_directory import Upload, state_path
 from runbook.remote.ssh.sudo import SUDO, SUDO_REFUSED, sudo_hint
 from runbook.remote.ssh.uploads import Progress, artifact_size, send
 from runbook.secrets import mask
-from runbook.wording import plural
 
 if TYPE_CHECKING:
     import fabric

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 
 import paramiko
 
+from runbook._util.wording import duration, size
 from runbook.errors import HostTimeout, HostUnreachable, StepFailed
 from runbook.events import emit_progress
 from runbook.remote.ssh import channels
@@ -24,7 +25,6 @@ from runbook.remote.ssh.heartbeat import BEAT, BEATING
 from runbook.remote.ssh.session import EOF_GRACE, SshSession, exclusive_prologue
 from runbook.remote.ssh.shell import Piece, TranscriptReader, compose, new_marker, question
 from runbook.secrets import mask
-from runbook.wording import duration, size
 
 SILENCE = 300.0
 """Default number of seconds for which a script may transfer nothing and not `beat`."""

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from paramiko.auth_handler import AuthHandler
 
+from runbook._util.paths import cached_until_modified, read_regular
 from runbook.errors import AuthenticationRefused
-from runbook.paths import cached_until_modified, read_regular
 from runbook.remote.ssh import channels
 from runbook.secrets import Secret
 

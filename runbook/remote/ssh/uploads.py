@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import paramiko
 
+from runbook._util.hashing import file_sha256
 from runbook.errors import StepFailed
 from runbook.events import emit_progress
-from runbook.hashing import file_sha256
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import FSYNC, Upload, state_path
 

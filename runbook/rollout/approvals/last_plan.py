@@ -8,12 +8,12 @@ from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 
+from runbook._util.interactive import operator
+from runbook._util.paths import open_regular
+from runbook._util.wording import first
 from runbook.errors import COMMAND_LINE, ParameterError, RecordError
-from runbook.interactive import operator
-from runbook.paths import open_regular
 from runbook.records import journal, record
 from runbook.records.journal import Entry
-from runbook.wording import first
 
 LAST = "last"
 RECENT = timedelta(days=1)

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
+from runbook._util.hashing import file_sha256
+from runbook._util.interactive import operator
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
-from runbook.hashing import file_sha256
-from runbook.interactive import operator
 from runbook.records import record, verification
 from runbook.records.choices import choices_of
 from runbook.records.history import History

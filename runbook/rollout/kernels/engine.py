@@ -21,8 +21,8 @@ from typing import Any
 
 from nbformat import NotebookNode
 
+from runbook._util.names import unknown
 from runbook.errors import ParameterError
-from runbook.names import unknown
 from runbook.rollout.kernels.kernel import NotebookKernel
 
 

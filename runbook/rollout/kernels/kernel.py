@@ -12,7 +12,7 @@ from typing import Any, cast
 from jupyter_client.manager import AsyncKernelManager
 from nbclient.util import run_sync
 
-from runbook import sockets
+from runbook._util import sockets
 from runbook.rollout.kernels import forked_kernels
 from runbook.rollout.kernels.fork_server import ForkServer
 from runbook.rollout.kernels.kernelspecs import OwnPython

@@ -9,8 +9,8 @@ import os
 import sys
 from typing import Any
 
-from runbook import exit_handlers
-from runbook.paths import may_import_from_here
+from runbook._util import exit_handlers
+from runbook._util.paths import may_import_from_here
 
 
 def application_class() -> Any:

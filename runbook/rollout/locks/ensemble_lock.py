@@ -29,7 +29,7 @@ from kazoo.retry import RetryFailedError
 from kazoo.security import ACL, CREATOR_ALL_ACL
 
 from runbook._released import locks
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import ForwardingForbidden, LockHeld, LockUnavailable, TunnelFailed
 from runbook.events import Note
 from runbook.remote import serving

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass
 
+from runbook._util.interactive import operator
 from runbook.errors import LockHeld
-from runbook.interactive import operator
 from runbook.records import journal
 from runbook.records.process import ProcessIdentity, machine, start_time
 

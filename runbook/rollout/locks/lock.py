@@ -18,13 +18,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
+from runbook._util.stdio import print_note
 from runbook.events import Note
 from runbook.records import lock_notes
 from runbook.rollout.locks.ensemble_lock import SESSION, EnsembleLock
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock_files import LockFiles, addresses, lock_file, read_holder
 from runbook.site import Site
-from runbook.stdio import print_note
 
 VARIABLE = "RUNBOOK_LOCK"
 """Environment variable that passes the holder and the directory of the lock files to a rollout's kernels, as JSON."""

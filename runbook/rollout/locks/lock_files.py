@@ -16,9 +16,9 @@ from pathlib import Path
 import filelock
 
 from runbook._released.locks import SiteNameLock
-from runbook.concurrency import poll, run_concurrently
+from runbook._util.concurrency import poll, run_concurrently
+from runbook._util.paths import NotLocal, local_path
 from runbook.errors import LockHeld, LockUnavailable, RecordError
-from runbook.paths import NotLocal, local_path
 from runbook.rollout.locks.holder import Holder, lock_held
 from runbook.site import Site
 

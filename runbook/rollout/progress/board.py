@@ -17,10 +17,10 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
+from runbook._util.wording import chapter_heading, clock, plural
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
 from runbook.rollout.progress.lines import Describe, InOrder, coloured, verbose_lines
-from runbook.wording import chapter_heading, clock, plural
 
 HOSTS = 8
 """Maximum number of rows for hosts. What is higher than the screen cannot be erased."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Protocol, Self
 
-from runbook import sockets
+from runbook._util import sockets
 from runbook.records.journal import Entry, Tail
 from runbook.rollout.pulse import Pulse
 

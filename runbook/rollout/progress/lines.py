@@ -9,6 +9,7 @@ from functools import partial
 from rich.text import Text
 
 from runbook import outcomes
+from runbook._util.wording import chapter_ending, chapter_name, duration
 from runbook.events import NoteLevel
 from runbook.outcomes import Outcome
 from runbook.records.briefing.shown import name_hosts
@@ -16,7 +17,6 @@ from runbook.records.journal import Entry
 from runbook.remote.modes import Status, Verdict
 from runbook.rollout.progress.channel import PAUSED
 from runbook.views.marks import MARKS
-from runbook.wording import chapter_ending, chapter_name, duration
 
 HELD = 60.0
 """Seconds after which a log stops waiting for further hosts with the same change."""

@@ -8,9 +8,9 @@ from typing import Any
 from rich.console import Console
 from rich.text import Text
 
+from runbook._util.wording import clock
 from runbook.records.journal import Entry
 from runbook.rollout.progress.lines import Describe, InOrder, verbose_lines
-from runbook.wording import clock
 
 QUIET = 15.0
 """Seconds without a line after which a log shows the progress within a stage."""

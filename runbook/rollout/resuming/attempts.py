@@ -9,6 +9,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Self
 
+from runbook._util.wording import first
 from runbook.errors import ParameterError, Problem, RecordError
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.processes import Process
@@ -22,7 +23,6 @@ from runbook.rollout.loaded import routes_changed
 from runbook.rollout.notebooks import APP_FILE, Notebook, further_sources, hashes, notebooks_in, operations_in, sources
 from runbook.rollout.resuming.scope import Completed, Scope
 from runbook.site import Site
-from runbook.wording import first
 
 _ROUTES = "ssh.config"
 

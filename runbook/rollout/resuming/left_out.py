@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from runbook._util.wording import first
 from runbook.records import record
 from runbook.records.history import History
 from runbook.remote.modes import Status
 from runbook.rollout.recording import Recording
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
-from runbook.wording import first
 
 NAMED = 20
 """Maximum number of apps that a line names."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
 from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change
@@ -19,7 +20,6 @@ from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.http.client import Timeouts
 from runbook.site import HostParameters, Site
 from runbook.steps.services import interrupts
-from runbook.wording import first
 
 CLAIM = "no deployment of Marathon runs"
 PATIENCE = 120.0

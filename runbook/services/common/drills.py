@@ -14,10 +14,10 @@ from typing import Literal
 
 from pydantic import BaseModel, ValidationError
 
+from runbook._util.hashing import sha256
 from runbook.events import Note, emit_note
 from runbook.facts import Unknown
 from runbook.facts.files import text_of
-from runbook.hashing import sha256
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckResult
 from runbook.remote.engine.targets import NOT_SELECTED

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pandas as pd
 
+from runbook._util.wording import first
 from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.engine.targets import NOT_SELECTED
@@ -13,7 +14,6 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.views.tables import Table
-from runbook.wording import first
 
 
 def record_unavailable(mode: Mode, error: RunbookError) -> str:

@@ -19,6 +19,7 @@ from typing import Any
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.first_pass import require_fresh_facts
@@ -32,7 +33,6 @@ from runbook.services.marathon.model import MarathonTask
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
-from runbook.wording import plural
 
 RETURNING = frozenset({"always", "unless-stopped", UNKNOWN_POLICY})
 """The restart policies with which a running container starts again, or may, after a restart of Docker."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.facts import FactAnswer, Found, HostFacts, Unknown
 from runbook.facts.images import ListedImage, ListedImages
@@ -32,7 +33,6 @@ from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import archived_id, by_tag_only, familiar
 from runbook.steps.units import PackagedUnit, UnitFile
 from runbook.views.tables import Table, blank_missing
-from runbook.wording import plural
 
 
 def _problem(reason: str) -> str:

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Self
 
+from runbook._util.wording import plural
 from runbook.facts import Found, HostFacts
 from runbook.facts.containers import ContainerDetails, InspectedContainer, RunningContainers
 from runbook.facts.docker import UNIT, DockerInfo, docker_daemon
@@ -23,7 +24,6 @@ from runbook.remote.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.host_data import host_data
 from runbook.steps.containers import TASK_PREFIX
-from runbook.wording import plural
 
 # what a restart ends
 

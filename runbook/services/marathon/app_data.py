@@ -13,14 +13,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
+from runbook._util.wording import plural
 from runbook.remote.engine.step import Change
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.marathon.apps import App, app_id, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.site import Site
 from runbook.views.frames import pd
-from runbook.wording import plural
 
 RESTART_STATEFUL = "restart-stateful-app"
 """The gate before tasks of an app with data are restarted or ended, if the data stays in use where it is."""

@@ -11,6 +11,7 @@ from typing import Any
 import pandas as pd
 from IPython.display import display
 
+from runbook._util.wording import first, plural
 from runbook.causes import Area
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefused, ServiceError, StepFailed
@@ -50,7 +51,6 @@ from runbook.site.as_found import found_flags
 from runbook.steps import Rpm, saved
 from runbook.views.distribution import Distribution
 from runbook.views.tables import Table, blank_missing
-from runbook.wording import first, plural
 
 
 class _Demonstration(str):

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
+from runbook._util.wording import plural
 from runbook.errors import ServiceError
 from runbook.findings import Finding, Findings
 from runbook.remote.checks import CheckOutcome
@@ -51,7 +52,6 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.views.frames import pd
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 
 def _outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: bool = True) -> CheckOutcome:

@@ -25,7 +25,7 @@ from datetime import datetime
 from typing import Any, Literal, Self
 from urllib.parse import quote
 
-from runbook.concurrency import poll, run_concurrently
+from runbook._util.concurrency import poll, run_concurrently
 from runbook.errors import (
     AppLocked,
     ConnectionCut,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import TypeVar
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.services.marathon.model import AnyApp, MarathonApp
 
 Apps = TypeVar("Apps", bound=Collection[AnyApp])

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from runbook.wording import plural
+from runbook._util.wording import plural
 
 _OPERATORS = ("UNIQUE", "CLUSTER", "IS", "LIKE", "UNLIKE", "MAX_PER", "GROUP_BY")
 _PLAIN_NAMES = re.compile(r"(?:[\w|-]|\\?\.)+")

@@ -19,7 +19,8 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook._util.wording import plural
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
@@ -54,7 +55,6 @@ from runbook.site.app_chapters import is_demonstration
 from runbook.site.apps import masked_app
 from runbook.site.mysql_definition import PASSWORDS
 from runbook.steps.api import SILENT, ApiStep, State, run
-from runbook.wording import plural
 
 CHANGE = "change-app"
 """The gate before an app is scaled, restarted or suspended, or a deployment rolled back."""

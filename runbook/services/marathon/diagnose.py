@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from runbook._util.wording import plural
 from runbook.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
@@ -25,7 +26,6 @@ from runbook.services.marathon.rollback import rollback_hint
 from runbook.services.marathon.tables import seconds
 from runbook.services.marathon.task_failures import BOARD, LOST, explain_failure
 from runbook.services.marathon.waiting import explain_waiting
-from runbook.wording import plural
 
 
 def _of_tasks(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:

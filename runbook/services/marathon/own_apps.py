@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook._util.wording import first, plural
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.engine.step import Change
@@ -31,7 +32,6 @@ from runbook.services.marathon.validity import require_free_id
 from runbook.site import Site
 from runbook.steps import api
 from runbook.views.tables import blank_missing
-from runbook.wording import first, plural
 
 NAMED = 20
 """Maximum number of apps that a line names."""

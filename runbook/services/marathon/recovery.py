@@ -21,8 +21,9 @@ from datetime import UTC, datetime
 
 import pandas as pd
 
+from runbook._util.hashing import sha256
+from runbook._util.wording import plural
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Change
@@ -40,7 +41,6 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.slave_tasks import latest_runs
 from runbook.site import Site
-from runbook.wording import plural
 
 # a drill: kill a task
 

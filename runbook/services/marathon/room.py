@@ -10,11 +10,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 
+from runbook._util.wording import first
 from runbook.errors import ServiceError
 from runbook.services.marathon.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.fit import Slaves, as_capacity
 from runbook.services.marathon.model import AnyApp, MarathonApp
-from runbook.wording import first
 
 
 @dataclass(frozen=True)

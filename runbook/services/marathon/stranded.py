@@ -12,13 +12,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
+from runbook._util.wording import first, plural
 from runbook.causes import Kind, KnownCause
 from runbook.findings import Finding
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.tables import Task
 from runbook.services.mesos.flags import duration
 from runbook.services.mesos.model import ClusterState
-from runbook.wording import first, plural
 
 STRANDED = KnownCause(
     "app.tasks-stranded",

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from runbook._util.wording import plural
 from runbook.errors import DeploymentFailed
 from runbook.facts import Found, Missing
 from runbook.facts.images import InspectedImage
@@ -29,7 +30,6 @@ from runbook.services.marathon.room import Room
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.site.app_chapters import GREETING
-from runbook.wording import plural
 
 COMMAND = "/runbook-temporary"
 """The id of the temporary app of chapter 4."""

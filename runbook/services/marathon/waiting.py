@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from runbook._util.wording import first, plural
 from runbook.causes import Kind, KnownCause
 from runbook.findings import Finding
 from runbook.services.marathon.capacity import AppPlacement, Shortage, SlaveFit
 from runbook.services.marathon.task_failures import BOARD
-from runbook.wording import first, plural
 
 _MATCHER = "Marathon, ResourceMatcher.scala"
 

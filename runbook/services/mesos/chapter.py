@@ -10,15 +10,15 @@ from typing import ClassVar
 import pandas as pd
 from IPython.display import display
 
+from runbook._util.concurrency import poll
+from runbook._util.interactive import is_batch
 from runbook.causes import Area
 from runbook.chapter import Chapter, section
-from runbook.concurrency import poll
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import ProgramVersion
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.interactive import is_batch
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts

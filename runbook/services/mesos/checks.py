@@ -21,6 +21,7 @@ from typing import Any
 
 import humanize
 
+from runbook._util.wording import plural
 from runbook.errors import EndpointUnreachable, RunbookError, ServiceError, TunnelFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import PathStatus
@@ -45,7 +46,6 @@ from runbook.services.mesos.weights import ignored_weights
 from runbook.site import HostParameters, Role, Site
 from runbook.views.frames import pd
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 _UNKNOWN = (
     "check the firewall and the load of the host, mesos.credentials and mesos.ca; if the master hangs or listens at "

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
+from runbook._util.hashing import sha256
 from runbook.errors import UnexpectedAnswer
 from runbook.facts.daemons import DAEMON_PROCESSES
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
-from runbook.hashing import sha256
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.secrets import mask_arguments
 from runbook.secrets.words import names_secret

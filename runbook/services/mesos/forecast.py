@@ -21,7 +21,7 @@ from functools import partial
 
 import pandas as pd
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text_of

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.services.common.daemon.addresses import machine_of
 from runbook.services.common.machines import normal, owners

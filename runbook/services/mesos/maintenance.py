@@ -20,6 +20,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
+from runbook._util.wording import first, plural
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
@@ -31,7 +32,6 @@ from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.site import HostParameters, Site
 from runbook.steps.api import ApiStep
-from runbook.wording import first, plural
 
 MachineMode = Literal["up", "draining", "down"]
 Json = Mapping[str, Any]

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
+from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.docker import LEAVE_STOPPED
@@ -20,7 +21,6 @@ from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave_info import Incompatibility
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of
 from runbook.steps import Service
-from runbook.wording import plural
 
 RESET = "reset-slave-metadata"
 """The gate for removing the registration of a slave, and for ending executors of earlier registrations."""

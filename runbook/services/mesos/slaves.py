@@ -8,6 +8,7 @@ from functools import partial
 
 import pandas as pd
 
+from runbook._util.wording import first, plural
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.remote.checks import CheckOutcome
@@ -51,7 +52,6 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.site.ports import PortRanges
 from runbook.steps import Absent, File, Service
-from runbook.wording import first, plural
 
 
 def roll_out(

@@ -16,6 +16,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from runbook._util.wording import first, plural
 from runbook.facts import FactAnswer, Found, HostFacts, Missing, Unknown
 from runbook.facts.containers import ContainerDetails, InspectedContainer, ListedContainer, RunningContainers
 from runbook.facts.processes import Environments, Process
@@ -26,7 +27,6 @@ from runbook.remote.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing, 
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, with_data
-from runbook.wording import first, plural
 
 WORKLOAD_FACTS = (ReaderId(), Environments(), Unit("docker"), RunningContainers())
 """The facts with which `MesosWorkload.read` begins."""

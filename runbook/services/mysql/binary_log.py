@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.services.mysql.console import SqlConsole, SqlFailed
 
 PATIENCE = 5.0

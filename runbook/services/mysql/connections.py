@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+from runbook._util.wording import first
 from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import Marathon
@@ -21,7 +22,6 @@ from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.items import SqlItem
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
-from runbook.wording import first
 
 # Depending on the version, `trx_started` is in the time zone of the machine or in that of the session.
 _CONNECTIONS = """\

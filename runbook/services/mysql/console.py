@@ -12,7 +12,7 @@ import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import NotReady, StepFailed
 from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import mask

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from runbook._util.wording import plural
 from runbook.errors import HostUnreachable, NotReady
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.session import SshSession
@@ -19,7 +20,6 @@ from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import SqlItem, encoded
 from runbook.services.mysql.steps import data_host
-from runbook.wording import plural
 
 CLIENT = ("mysql", "mariadb")
 

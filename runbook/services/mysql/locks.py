@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from runbook._util.wording import first, plural
 from runbook.remote.checks import CheckOutcome
 from runbook.services.mysql.connections import ClientNames, connections, holder_ids
 from runbook.services.mysql.console import DEADLOCK, LOCKED, SqlConsole, SqlFailed
 from runbook.services.mysql.items import SqlItem
-from runbook.wording import first, plural
 
 HOLD_WAIT = 10
 """Seconds to wait for the lock of a table. Other clients queue behind that request."""

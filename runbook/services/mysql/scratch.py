@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook._util.wording import size
 from runbook.errors import NotReady, StepFailed
 from runbook.facts import Found
 from runbook.facts.containers import ContainerLog, InspectedContainer
@@ -19,7 +20,6 @@ from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.steps import DATA, data_host
 from runbook.site import Site
-from runbook.wording import size
 
 NAME = "runbook-scratch-mysql"
 START_TIMEOUT = 300.0

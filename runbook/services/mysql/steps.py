@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from runbook._util.wording import plural
 from runbook.errors import ParameterError, ServiceError
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, PathStatus
@@ -51,7 +52,6 @@ from runbook.site.mysql_definition import ROOT_PASSWORD as ROOT_PASSWORD
 from runbook.steps import Directory, File
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.permissions import ClosedToOthers
-from runbook.wording import plural
 
 
 def data_host(site: Site) -> HostParameters:

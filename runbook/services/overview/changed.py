@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from runbook._util.concurrency import run_concurrently
 from runbook.causes import Area, ClusterReading, Kind
 from runbook.causes.areas import NEEDS_IN_PLACE, ROLE
 from runbook.causes.catalogue import causes_of
 from runbook.causes.diagnosis import Diagnosis
-from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.findings import NO_ACCESS_ID, Severity
 from runbook.remote.diff import masked_diff

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from runbook._util.wording import first, plural
 from runbook.causes.text import first_line
 from runbook.services.overview.changed import Comparison, StepDifference
-from runbook.wording import first, plural
 
 STEPS = 4
 """The most differences that are shown for one host or app."""

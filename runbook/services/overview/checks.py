@@ -11,7 +11,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
 from runbook.errors import (
     AuthenticationRefused,
     BecomeFailed,
@@ -65,7 +66,6 @@ from runbook.steps import saved
 from runbook.steps.containers import Published, published, way_out
 from runbook.steps.installing import package_manager
 from runbook.steps.requirements import require_fit
-from runbook.wording import first
 
 UNPACKED = 3
 """The estimated size of an unpacked image, as a multiple of the size of its (possibly compressed) archive."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError, TunnelFailed
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.disks import Disk, DiskSpace

@@ -15,6 +15,7 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
+from runbook._util.wording import plural, size
 from runbook.facts import FactUnknown, Found, HostFacts, Unknown
 from runbook.facts.containers import AllContainers
 from runbook.facts.daemons import main_pid
@@ -31,7 +32,6 @@ from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import familiar, repository
 from runbook.views.tables import Table
-from runbook.wording import plural, size
 
 ARCHIVES = ("centos", "mysql", "registry", "hyper_registry_web")
 """The archives that the document uploads to /tmp (5.3, 6.1, 7.1, 8.1)."""

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from runbook._util.wording import first, plural
 from runbook.causes import ClusterReading
 from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.findings import Severity
@@ -33,7 +34,6 @@ from runbook.services.registry.questions import is_read_only
 from runbook.services.zookeeper import questions as zookeeper
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
-from runbook.wording import first, plural
 
 NAMED = 5
 """How many hosts or apps a summary names."""

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import plural
 from runbook.errors import Problem
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
@@ -22,7 +23,6 @@ from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import ask
 from runbook.site import ROLES, Site
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 WIDEST = 6
 """The largest number of hosts for which the table has a column per host; with more hosts it has a row per host."""

@@ -7,10 +7,10 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from runbook._util.concurrency import run_concurrently
 from runbook.causes import ClusterReading, question
 from runbook.causes.diagnosis import Diagnosis, find_causes
 from runbook.causes.reading import PATIENCE
-from runbook.concurrency import run_concurrently
 from runbook.findings import Severity
 from runbook.services.overview.parts import NAMED as NAMED
 from runbook.services.overview.parts import WELL as WELL

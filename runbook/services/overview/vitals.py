@@ -10,10 +10,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import compress
 
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first, plural
 from runbook.causes import ClusterReading
 from runbook.causes.areas import only_runs_tasks
 from runbook.causes.diagnosis import WORKERS_EXAMINED
-from runbook.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
@@ -22,7 +23,6 @@ from runbook.services.overview.glance import is_suspect
 from runbook.services.overview.parts import NAMED, PartStatus
 from runbook.services.overview.rules.directories import mysql_directory
 from runbook.site import Site
-from runbook.wording import first, plural
 
 HOSTS = "hosts"
 

@@ -24,8 +24,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from runbook._util.paths import read_regular
 from runbook.errors import ParameterError, Problem
-from runbook.paths import read_regular
 from runbook.remote.ssh.shell import quote
 from runbook.site import Site
 

@@ -8,11 +8,12 @@ from itertools import islice
 
 import pandas as pd
 
+from runbook._util.hashing import sha256
+from runbook._util.wording import plural
 from runbook.causes import Area
 from runbook.chapter import section
 from runbook.errors import RunbookError, ServiceError
 from runbook.findings import Findings
-from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
@@ -45,7 +46,6 @@ from runbook.steps import api
 from runbook.steps.images import apply_images
 from runbook.steps.permissions import ClosedToOthers
 from runbook.views.tables import Table
-from runbook.wording import plural
 
 LISTED = 500
 """Maximum number of repositories in the chapter's tables: reading them takes a request for each tag."""

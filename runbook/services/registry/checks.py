@@ -18,6 +18,7 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
+from runbook._util.wording import plural, size
 from runbook.errors import NotFound, RunbookError, ServiceError
 from runbook.facts import HostFacts
 from runbook.facts.images import InspectedImage
@@ -45,7 +46,6 @@ from runbook.services.registry.steps import credentials
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
 from runbook.site.files import is_saved
-from runbook.wording import plural, size
 
 PREFERRED = "userland"
 """The entry under `images` that is pushed. Without this entry, the image with the smallest archive is pushed."""

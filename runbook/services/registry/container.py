@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.facts import FactUnknown, Found, HostFacts, Unknown
 from runbook.facts.containers import ContainerLog, InspectedContainer, RunningContainers

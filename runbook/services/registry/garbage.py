@@ -24,6 +24,8 @@ from typing import ClassVar, NamedTuple
 import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
+from runbook._util.stdio import print_note
+from runbook._util.wording import first, plural, size
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.remote.checks import CheckOutcome, check
@@ -47,10 +49,8 @@ from runbook.services.registry.needed import NeededContent
 from runbook.services.registry.needed import find_conflict as find_conflict
 from runbook.services.registry.steps import container
 from runbook.site import Site
-from runbook.stdio import print_note
 from runbook.steps.api import ApiStep
 from runbook.views.tables import Table
-from runbook.wording import first, plural, size
 
 COLLECT = "collect-garbage"
 """The gate before blobs are removed permanently."""

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from runbook._util.wording import first
 from runbook.errors import NameInvalid, RegistryReadOnly, RequestMalformed, ServiceError, StepFailed, UnexpectedAnswer
 from runbook.remote.checks import NOT_ANSWERING
 from runbook.secrets import mask
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StoredFiles
 from runbook.services.registry.names import ImageName, is_repository
-from runbook.wording import first
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from runbook._util.wording import first
 from runbook.errors import StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.services.registry.client import Registry
@@ -19,7 +20,6 @@ from runbook.services.registry.inventory import RegistryInventory
 from runbook.services.registry.names import ImageName
 from runbook.services.registry.tables import TaggedImage, read_images
 from runbook.services.registry.usage import ImageUsers, describe_use, image_users
-from runbook.wording import first
 
 _MANIFEST_LINK = re.compile(r"(.+)/_manifests/(?:(revisions)/\w+/\w+|tags/[^/]+/current)")
 _MISSED = (

@@ -22,13 +22,13 @@ from pathlib import PurePosixPath
 
 import bcrypt
 
+from runbook._util.hashing import sha256
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts import Found, HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, PathStatus
-from runbook.hashing import sha256
 from runbook.remote.diff import before_after
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.step import ANYTHING, Change, Step, host_of

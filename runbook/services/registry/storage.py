@@ -11,9 +11,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from runbook._util.hashing import sha256
 from runbook.causes import KnownCause
 from runbook.findings import Finding
-from runbook.hashing import sha256
 from runbook.remote.probes import values
 from runbook.remote.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT

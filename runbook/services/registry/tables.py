@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import humanize
 
 from runbook._released import released_argument
+from runbook._util.wording import size
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
 from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
 from runbook.services.registry.client import Registry
@@ -21,7 +22,6 @@ from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifes
 from runbook.services.registry.names import ImageName
 from runbook.views.frames import pd
 from runbook.views.tables import blank_missing
-from runbook.wording import size
 
 _DAMAGED = (NotFound, DigestMismatch, UnexpectedAnswer)
 """Errors that concern one image. Any other error means that the registry cannot be read."""

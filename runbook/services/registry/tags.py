@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import pandas as pd
 
+from runbook._util.wording import first
 from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
 from runbook.remote.engine.step import Change
@@ -18,7 +19,6 @@ from runbook.services.registry.names import image_reference
 from runbook.services.registry.tables import read_images
 from runbook.services.registry.usage import describe_use, image_users
 from runbook.steps.api import ApiStep
-from runbook.wording import first
 
 DELETE = "delete-tag"
 """The gate before an image is deleted."""

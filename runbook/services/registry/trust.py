@@ -23,10 +23,10 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
+from runbook._util.hashing import sha256
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.docker import DockerInfo, daemon_json, daemon_options
 from runbook.facts.files import FileDigest, FileText, text_of
-from runbook.hashing import sha256
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.unit_file import assignments, service_lines, split_words
 from runbook.services.common.versions import version_numbers

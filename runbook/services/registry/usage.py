@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
+from runbook._util.wording import first
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
@@ -17,7 +18,6 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.registry.names import ImageName, is_repository, is_tag
 from runbook.site import Site
-from runbook.wording import first
 
 ImageUsers = Mapping[ImageName, tuple[str, ...]]
 """What uses each image, such as `app /shop` or `container cache on node2`."""

@@ -7,13 +7,13 @@ from itertools import islice
 
 import pandas as pd
 
+from runbook._util.wording import first, plural
 from runbook.remote.checks import CheckOutcome
 from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry_web.client import PAGES, Listing, read_listing, web_ui
 from runbook.services.registry_web.steps import queried_address
 from runbook.site import HostParameters, Site
-from runbook.wording import first, plural
 
 FIRST_PAGE = 100
 """Number of repositories shown by web UI versions without paging: the default page size of a registry."""

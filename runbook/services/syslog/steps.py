@@ -13,7 +13,7 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import ParameterError
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step

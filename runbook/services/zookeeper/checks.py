@@ -17,7 +17,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError, NotEmptyError
 from kazoo.protocol.states import ZnodeStat
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import NotReady, ServiceError, UnexpectedAnswer
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.presence import Presence, presence_of

@@ -18,11 +18,12 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from runbook._util.hashing import sha256
+from runbook._util.wording import first
 from runbook.facts import HostFacts
 from runbook.facts.files import DirectoryEntries, FileText, HostFile, PathStatus, text_of
 from runbook.facts.users import DeniedPaths, UserName, reader_name
 from runbook.findings import Finding
-from runbook.hashing import sha256
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
@@ -30,7 +31,6 @@ from runbook.services.zookeeper.member import HostMember, entries, is_directory
 from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.site import Site
 from runbook.steps.services import started_at
-from runbook.wording import first
 
 _SETTINGS = ("zookeeper-env.sh", "java.env", "log4j.properties", "logback.xml")
 _SCRIPTS = ("bin/zkEnv.sh", "bin/zkServer.sh")

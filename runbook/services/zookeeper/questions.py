@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
+from runbook._util.concurrency import run_concurrently
 from runbook.causes import Area, ClusterReading, question
 from runbook.causes.gaps import Obstacle, note
-from runbook.concurrency import run_concurrently
 from runbook.errors import UnexpectedAnswer
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr

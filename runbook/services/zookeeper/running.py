@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.files import FileText, PathStatus, text_of

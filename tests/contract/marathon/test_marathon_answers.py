@@ -11,7 +11,7 @@ from recorded_programs import MARATHON
 from recorded_server import serving
 
 from runbook import errors
-from runbook.board.readers import event_of
+from runbook.pages.board.readers import event_of
 from runbook.services.marathon.apps import differences
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain_app

@@ -12,7 +12,7 @@ from daemons import eventually
 from kazoo.client import KazooClient
 from marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, RequestMalformed
 from runbook.services.marathon import deployments
 from runbook.services.marathon.checks import StoredState

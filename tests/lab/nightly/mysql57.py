@@ -22,7 +22,7 @@ from asking import wait_for
 from chapters import changed, recording
 
 from rehearsal import Lab
-from runbook.hashing import file_sha256, sha256
+from runbook._util.hashing import file_sha256, sha256
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.deployments import follow
 from runbook.services.mysql import steps

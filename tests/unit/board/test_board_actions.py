@@ -7,8 +7,8 @@ from collections.abc import Iterator
 import pytest
 from fake_marathon import FakeMarathon, marathon_site
 
-from runbook.board.actions import KillTask, Restart, RollBack, Scale
 from runbook.errors import AppLocked, GateRefused, StepFailed
+from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult

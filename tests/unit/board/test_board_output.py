@@ -7,9 +7,9 @@ from mesos_site import site
 from model_host import on_models
 from model_mesos import MesosHost
 
-from runbook.board.output import BYTES, tail
 from runbook.errors import StepFailed
 from runbook.facts.logs import LogEnd, LogLines
+from runbook.pages.board.output import BYTES, tail
 from runbook.remote.hosts import Hosts
 
 

@@ -14,12 +14,12 @@ from page_widgets import html_of, labelled, until
 
 from benchmarks.board import open_page, site_of
 from benchmarks.mesos_tables import big_state
-from runbook.board import ClusterBoard, charts, markup
-from runbook.board.labels import Labels
-from runbook.board.page import BoardPage
-from runbook.board.sources import Source
-from runbook.board.state import MesosState, decode_state
 from runbook.errors import EndpointUnreachable, ParameterError
+from runbook.pages.board import ClusterBoard, charts, markup
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.page import BoardPage
+from runbook.pages.board.sources import Source
+from runbook.pages.board.state import MesosState, decode_state
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer

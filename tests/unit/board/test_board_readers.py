@@ -21,15 +21,15 @@ from mesos_site import site as mesos_site
 from zookeeper_payloads import recorded as text_of
 from zookeeper_payloads import site
 
-from runbook.board import readers
-from runbook.board.health import ClusterReadings, node_states
-from runbook.board.rows import app_rows, container_rows, repository_rows, slave_rows, task_rows
-from runbook.board.sources import Reading
-from runbook.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
 from runbook.errors import EndpointUnreachable, HostUnreachable, UnexpectedAnswer
 from runbook.facts import Unknown
 from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
+from runbook.pages.board import readers
+from runbook.pages.board.health import ClusterReadings, node_states
+from runbook.pages.board.rows import app_rows, container_rows, repository_rows, slave_rows, task_rows
+from runbook.pages.board.sources import Reading
+from runbook.pages.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
 from runbook.remote.hosts import Hosts
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.capacity import ClusterCapacity

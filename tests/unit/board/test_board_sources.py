@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from page_widgets import until
 
-from runbook.board import sources
-from runbook.board.sources import Source
 from runbook.errors import EndpointUnreachable
+from runbook.pages.board import sources
+from runbook.pages.board.sources import Source
 
 Start = Callable[..., Source[Any]]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import threading
 
-from runbook.board.labels import LABELS, Labels
-from runbook.board.table import ROWS, Column, DataTable, Row, Share
+from runbook.pages.board.labels import LABELS, Labels
+from runbook.pages.board.table import ROWS, Column, DataTable, Row, Share
 
 COLUMNS = (Column("host"), Column("state", kind="state"), Column("cpus", kind="share"), Column("tasks", kind="number"))
 

@@ -122,7 +122,7 @@ def test_original_standard_output_stays_usable(directory: Path) -> None:
 def test_text_around_commands_is_complete_and_in_order(environment: dict[str, str], directory: Path) -> None:
     program = """
 import atexit, gc, sys
-from runbook.stdio import robust_output
+from runbook._util.stdio import robust_output
 atexit.register(print, 7)
 print(1)
 with robust_output():

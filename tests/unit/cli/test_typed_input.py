@@ -22,10 +22,10 @@ from rich.text import Text
 
 from runbook import secrets
 from runbook import settings as operator_settings
+from runbook._util.paths import NotText, decode
 from runbook.cli import main
 from runbook.cli.common import cut_off
 from runbook.errors import ParameterError, SecretError
-from runbook.paths import NotText, decode
 from runbook.secrets import SecretReference
 from runbook.signing import allowed_signers
 from runbook.site import Site, json_source, limits, read_apps

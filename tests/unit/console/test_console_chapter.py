@@ -12,10 +12,10 @@ import pytest
 from fake_registry import FakeRegistry
 
 from runbook import events
-from runbook.concurrency import poll
-from runbook.console import RegistryConsole
+from runbook._util.concurrency import poll
 from runbook.errors import EndpointUnreachable, LockHeld, ParameterError
 from runbook.outcomes import Outcome
+from runbook.pages.console import RegistryConsole
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun
 from runbook.records import journal, record, verification

@@ -14,10 +14,10 @@ from fake_registry import FakeRegistry, digest
 from page_widgets import until, widgets
 from registry_site import site
 
-from runbook.console import page as page_module
-from runbook.console.page import ConsolePage
-from runbook.console.search import SearchQuery, SearchResult, newest_first
 from runbook.errors import DeleteDisabled, EndpointUnreachable, GateRefused
+from runbook.pages.console import page as page_module
+from runbook.pages.console.page import ConsolePage
+from runbook.pages.console.search import SearchQuery, SearchResult, newest_first
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.workers import CancelToken, Worker

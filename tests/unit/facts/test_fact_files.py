@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from local_host import ME, SHELLS, LocalHost
 
+from runbook._util.hashing import sha256
 from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
 from runbook.facts.files import (
     DirectoryEntries,
@@ -24,7 +25,6 @@ from runbook.facts.files import (
 from runbook.facts.paths import LARGEST
 from runbook.facts.processes import CommandLines, Environments, Process, Processes
 from runbook.facts.system import Clock, ReaderId
-from runbook.hashing import sha256
 
 NAMES = ("a name: $(x) *", "-e", "it's", 'a"b\\c', "line\nbreak", "tab\t", "冰", "status", "a: Permission denied")
 CONTENTS = (b"", b"a\n\nb", b"\n", b"\0", b"\0\0", b"a\0", b"\0a\0\0", b"/proc/uptime\x001 1\0", bytes(range(256)))

@@ -9,8 +9,8 @@ import gated
 import practice
 
 from runbook import events
+from runbook._util.concurrency import poll
 from runbook.chapter import section
-from runbook.concurrency import poll
 from runbook.errors import ApplyFailed
 from runbook.remote.modes import Mode
 from runbook.steps import api

@@ -9,9 +9,9 @@ import time
 from pathlib import Path
 
 from runbook import chapter, events
+from runbook._util.interactive import is_interactive
 from runbook.chapter import section
 from runbook.errors import ApplyFailed
-from runbook.interactive import is_interactive
 from runbook.remote.checks import CheckOutcome, CheckResult
 
 DIFF = "--- /etc/conf\n+++ /etc/conf\n@@ -3,3 +3,3 @@\n a\n-b\n+c\n d\n"

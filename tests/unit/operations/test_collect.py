@@ -16,9 +16,9 @@ from mesos_site import site as mesos_site
 from needs import needs_program
 
 from runbook import secrets
+from runbook._util.hashing import file_sha256
 from runbook.errors import ChapterFailed, HostUnreachable, ParameterError
 from runbook.findings import Severity
-from runbook.hashing import file_sha256
 from runbook.operations.collect import CollectDiagnostics, findings, gathering, znodes
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.operations.collect.masking import masked

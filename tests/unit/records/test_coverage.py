@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from sample_records import SITE, Event, chapter, check, section, small, step, write
 
-from runbook.hashing import file_sha256
+from runbook._util.hashing import file_sha256
 from runbook.records import closing, index, record, statement, terminal
 from runbook.records.coverage import Coverage
 from runbook.records.pruning import Pruning

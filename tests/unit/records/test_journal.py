@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from runbook._util.hashing import sha256
 from runbook.errors import RecordError
-from runbook.hashing import sha256
 from runbook.records import journal
 from runbook.records.journal import GENESIS, Fault, Journal, Tail, read, verify
 

@@ -14,9 +14,9 @@ from types import SimpleNamespace
 import pytest
 from sample_records import begin, chapter, full, invoke, section, small, write
 
+from runbook._util.hashing import sha256
+from runbook._util.interactive import operator
 from runbook.errors import RecordError
-from runbook.hashing import sha256
-from runbook.interactive import operator
 from runbook.records import closing, files, journal, record
 from runbook.records.record import source
 from runbook.records.statement import PROVENANCE

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from sample_records import HOSTILE, PICTURE, begin, chapter, check, full, section, step, write
 
-from runbook.interactive import operator
+from runbook._util.interactive import operator
 from runbook.records import closing, listing, record, report, terminal
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.notebook_outputs import outputs_of

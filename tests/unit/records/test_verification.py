@@ -13,8 +13,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from sample_records import invoke, small
 
+from runbook._util.hashing import sha256
 from runbook.errors import RecordError
-from runbook.hashing import sha256
 from runbook.records import closing, files, journal, record
 from runbook.records.journal import Fault
 from runbook.records.record import FORMAT, RECORD, REPORT, SEAL

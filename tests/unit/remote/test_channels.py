@@ -8,7 +8,7 @@ import time
 import paramiko
 import pytest
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import BackupError, HostUnreachable
 from runbook.remote.ssh import channels
 from runbook.remote.ssh.shell import Piece

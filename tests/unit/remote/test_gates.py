@@ -12,8 +12,8 @@ import pandas as pd
 import pytest
 
 from runbook import events
+from runbook._util.interactive import operator
 from runbook.errors import GateRefused, ParameterError
-from runbook.interactive import operator
 from runbook.remote.gates import approval as gates
 from runbook.remote.gates.approval import Approval, mismatch
 from runbook.remote.gates.dialog import answer_html

@@ -16,10 +16,10 @@ from local_host import MINE, one_line
 from sshserver import Faults, SshServer
 
 from runbook import events, secrets
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, AuthenticationRefused, CheckFailed, GateRefused, RecordError
 from runbook.facts.paths import LARGEST
-from runbook.hashing import sha256
 from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.remote.checks import CheckOutcome
@@ -920,7 +920,7 @@ def test_secrets_are_masked_in_results_errors_and_events(fleet: Fleet, emitted: 
 
 def test_the_number_of_hosts_at_work_is_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     keep_state_at_home(monkeypatch)
-    monkeypatch.setattr("runbook.concurrency.WORKERS", 4)
+    monkeypatch.setattr("runbook._util.concurrency.WORKERS", 4)
     monkeypatch.setattr("runbook.remote.hosts.OPENING", 4)
     with running(tmp_path, 20) as fleet:
         for server in fleet.servers.values():

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from fleet import Fleet, ask, keep_state_at_home, rsa_key, running, within
 from sshserver import Faults, SshServer
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import AuthenticationRefused, HostKeyUnknown, HostUnreachable, LoginShellFailed
 from runbook.remote.ssh import session as session_module
 from runbook.remote.ssh.connection import Gateway, connect

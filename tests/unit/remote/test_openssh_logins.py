@@ -17,7 +17,7 @@ import yaml
 from fleet import Fleet, host_key, running
 from sshserver import CertifiedKey
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import AuthenticationRefused, HostKeyRevoked, HostKeyUnknown, HostUnreachable
 from runbook.remote.ssh.connection import connect
 from runbook.remote.ssh.login import Login

@@ -18,7 +18,7 @@ from certificates import Authority, write
 from fleet import Fleet, running
 
 import runbook
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import EndpointUnreachable, ForwardingForbidden, LockUnavailable, TunnelFailed
 from runbook.remote.presence import Presence, listening, presence_of
 from runbook.remote.ssh import routes

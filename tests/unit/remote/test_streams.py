@@ -11,7 +11,7 @@ from sshserver import SshServer
 from test_sudo import DOUBLE, PASSWORD
 
 from runbook import events
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import BackupError, BecomeFailed, HostTimeout, HostUnreachable, StepFailed
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.streams import CHUNK, read_stream, serving, write_stream

@@ -21,8 +21,8 @@ from nbformat.v4 import new_code_cell
 from notebook_runs import SITE, Rollout, kernel_environment, notebook
 from rich.console import Console
 
+from runbook._util.hashing import file_sha256
 from runbook.cli import main
-from runbook.hashing import file_sha256
 from runbook.records import journal
 from runbook.remote.gates.request import GateAnswer
 from runbook.rollout.approvals.terminal import Terminal

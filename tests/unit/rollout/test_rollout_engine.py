@@ -15,8 +15,8 @@ from notebook_runs import SITE, chapters, kernel_environment
 from papermill.cli import papermill
 
 from runbook import secrets
+from runbook._util.interactive import is_interactive
 from runbook.errors import ParameterError, RecordError
-from runbook.interactive import is_interactive
 from runbook.rollout.kernels.engine import RunbookEngine, parameters_of, refuse_unknown
 
 pytestmark = pytest.mark.slow
@@ -142,7 +142,7 @@ def test_parameters_are_the_names_in_the_tagged_cell(notebook: nbformat.Notebook
 
 THREAD = """
 from concurrent.futures import ThreadPoolExecutor
-from runbook.interactive import is_interactive
+from runbook._util.interactive import is_interactive
 ThreadPoolExecutor().submit(is_interactive).result()
 """
 
@@ -157,7 +157,7 @@ def test_cells_are_interactive_if_their_frontend_can_answer() -> None:
             values.append(message["content"]["data"]["text/plain"])
 
     try:
-        for code in ("from runbook.interactive import is_interactive; is_interactive()", THREAD):
+        for code in ("from runbook._util.interactive import is_interactive; is_interactive()", THREAD):
             for allow_stdin in (True, False):
                 client.execute_interactive(code, allow_stdin=allow_stdin, output_hook=take, timeout=60)
     finally:

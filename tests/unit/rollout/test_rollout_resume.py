@@ -16,8 +16,8 @@ from nbformat.v4 import new_code_cell, new_notebook
 from notebook_runs import SITE, Rollout, kernel_environment, kernels_of
 
 from rehearsal.waiting import until
+from runbook._util.hashing import sha256
 from runbook.cli import main
-from runbook.hashing import sha256
 from runbook.records import journal, record
 from runbook.records.statement import VERIFICATION, derive
 from runbook.records.verification import verify

@@ -13,9 +13,9 @@ import nbformat
 import pytest
 from fleet import Fleet
 
+from runbook._util.concurrency import poll
 from runbook.causes import Area, diagnosis
 from runbook.chapter import Chapter, section
-from runbook.concurrency import poll
 from runbook.errors import StepFailed
 from runbook.facts.cache import FactStore
 from runbook.facts.files import FileText

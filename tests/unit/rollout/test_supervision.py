@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 from notebook_runs import SITE
 
+from runbook._util.concurrency import run_concurrently
 from runbook.chapter import Chapter
-from runbook.concurrency import run_concurrently
 from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import journal
 from runbook.remote.changing import begin_change

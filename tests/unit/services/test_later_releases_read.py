@@ -18,10 +18,10 @@ from mesos_site import site
 from model_daemons import start, write_unit, write_variables
 from model_mesos import MesosHost
 
-from runbook.board.readers import event_of
 from runbook.causes import Area
 from runbook.errors import StepFailed
 from runbook.operations.drain import ReturnSlaves
+from runbook.pages.board.readers import event_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags

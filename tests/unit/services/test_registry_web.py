@@ -18,6 +18,7 @@ from model_cluster import ModelCluster
 from registry_site import inspected
 
 from rehearsal.doubles.registry_web.server import Server, Settings
+from runbook._util.hashing import sha256
 from runbook.causes import ClusterReading
 from runbook.errors import (
     EndpointUnreachable,
@@ -27,7 +28,6 @@ from runbook.errors import (
 from runbook.facts.firewall import FilterRules
 from runbook.facts.replies import HttpReply, Reply
 from runbook.findings import Finding
-from runbook.hashing import sha256
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.results import ApplyResult

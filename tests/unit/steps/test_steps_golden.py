@@ -16,10 +16,10 @@ import yaml
 from model_host import ModelHost
 
 from runbook import steps
+from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.facts.fact import Fact
-from runbook.hashing import sha256
 from runbook.remote.engine.step import Change, Step
 
 GOLDEN = Path(__file__).parents[1] / "golden"

@@ -18,8 +18,8 @@ import pytest
 from needs import needs_program
 from stored_backups import DEAD, command, made
 
+from runbook._util.hashing import sha256
 from runbook.errors import BackupError
-from runbook.hashing import sha256
 from runbook.store import Entry, PartHealth, Recipients, Store, compression
 from runbook.store.proofs import ProofResult, proofs_of
 

@@ -13,10 +13,10 @@ from pathlib import Path
 import pyrage
 import pytest
 
+from runbook._util.wording import size
 from runbook.cli.common import showing_progress
 from runbook.errors import BackupError, ConnectionCut
 from runbook.store import Backup, Identities, Recipients, Store, blobs
-from runbook.wording import size
 
 CONTENT = b"a row of the database\n" * 200_000
 DIGEST = hashlib.sha256(CONTENT).hexdigest()

@@ -15,6 +15,7 @@ from typing import Any
 
 import pandas as pd
 
+from runbook._util.wording import first, plural
 from runbook.errors import (
     ApplyFailed,
     BackupError,
@@ -50,7 +51,6 @@ from runbook.services.marathon.own_apps import NAMED, dependency_runs
 from runbook.services.marathon.shared_data import DataWriters
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural
 
 ENTRY = "apps/apps.json"
 """Has `apps`, each with `definition`, `hosts` of its tasks, and `ran`; `groups`, their dependencies; `registry`, its

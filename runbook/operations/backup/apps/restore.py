@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
+from runbook._util.wording import first
 from runbook.errors import (
     AppInvalid,
     DigestMismatch,
@@ -37,7 +38,6 @@ from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import manifest_tree, stored_blobs
 from runbook.services.registry.names import ImageName
 from runbook.site import Site
-from runbook.wording import first
 
 
 @dataclass(frozen=True)

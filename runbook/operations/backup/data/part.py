@@ -14,6 +14,7 @@ from typing import Any
 
 import pandas as pd
 
+from runbook._util.wording import size
 from runbook.errors import BackupError, HostUnreachable, StepFailed
 from runbook.events import Note
 from runbook.facts.disks import DiskUsage
@@ -31,7 +32,6 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup, BackupWriter
-from runbook.wording import size
 
 RESTORE_DATA = "restore-data"
 """The gate before the data directory of an app is moved aside, and replaced by that of a backup."""

@@ -6,6 +6,7 @@ import tarfile
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from runbook._util.wording import first
 from runbook.errors import HostTimeout, HostUnreachable
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked
 from runbook.operations.backup.data.directory import AppDirectory, objection_to
@@ -17,7 +18,6 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.places import directories_of
 from runbook.store import BackupWriter
-from runbook.wording import first
 
 _NAMED = 20
 """How many warnings of tar are kept for a directory."""

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from runbook._util.wording import first, plural
 from runbook.errors import BackupError, RunbookError, StepFailed
 from runbook.events import Note
 from runbook.operations.backup.database.part import ROOM, DatabasePart
@@ -25,7 +26,6 @@ from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.items import NAME, ItemState, ItemStates, SqlItem, identifier
 from runbook.services.mysql.leftovers import staged
 from runbook.store import Backup
-from runbook.wording import first, plural
 
 _NEXT_VALUE = re.compile(rf" DEFAULT nextval\({NAME}\.{NAME}\)")
 """With this default of MariaDB, an INSERT into the copy would advance the live sequence."""

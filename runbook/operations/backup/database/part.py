@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any
 
+from runbook._util.wording import first, plural, size
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import Note, emit_note
 from runbook.operations.backup.database.holding import HeldSaver, HeldTables
@@ -30,7 +31,6 @@ from runbook.services.mysql.locks import VANISHED, blocked, look_for_locks, try_
 from runbook.services.mysql.references import orphan_count
 from runbook.services.mysql.scratch import scratch_server
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural, size
 
 __all__ = ["ACCOUNTS", "DUMP", "RESTORE_DATABASE", "DatabasePart", "DatabasePlan"]
 

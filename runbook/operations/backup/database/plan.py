@@ -8,6 +8,7 @@ from functools import cached_property
 
 import pandas as pd
 
+from runbook._util.wording import first
 from runbook.errors import BackupError
 from runbook.events import Note
 from runbook.operations.backup.database.reading import ItemReader
@@ -23,7 +24,6 @@ from runbook.services.mysql.definitions import is_further_on, is_same_view, on_t
 from runbook.services.mysql.items import SEQUENCE, UNFINISHED, ItemState, ItemStates, RowSum, SqlItem
 from runbook.services.mysql.leftovers import RestoreLeftovers
 from runbook.services.mysql.references import Keys, children, key_clauses, parents, with_ancestors
-from runbook.wording import first
 
 RESTORE_DATABASE = "restore-database"
 """The gate before tables and other items are replaced or dropped."""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from runbook._util.wording import first
 from runbook.errors import BackupError
 from runbook.operations.backup.database.saved import SavedDatabase
 from runbook.site.errors import did_you_mean
 from runbook.store import Backup
-from runbook.wording import first
 
 _ABSENT = "no such table"
 _NOT_SAVED = "not saved"

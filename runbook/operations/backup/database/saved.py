@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from runbook._util.wording import first
 from runbook.errors import BackupError, StepFailed
 from runbook.events import Note
 from runbook.services.mysql.accounts import Accounts
@@ -16,7 +17,6 @@ from runbook.services.mysql.dump_contents import DumpContents
 from runbook.services.mysql.items import ItemState, RowSum, SqlItem, encoded
 from runbook.services.mysql.rows import row_sum
 from runbook.store import Backup
-from runbook.wording import first
 
 CATALOG = "database/catalog.json"
 ACCOUNTS = "database/accounts.json"

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from runbook._util.wording import first, plural
 from runbook.errors import BackupError
 from runbook.operations.backup.database.reading import ItemReader
 from runbook.operations.backup.database.saved import ACCOUNTS, CATALOG, PROGRAMS, SavedCatalog, entry_of
@@ -39,7 +40,6 @@ from runbook.services.mysql.leftovers import RestoreLeftovers
 from runbook.services.mysql.locks import HOLD_SILENCE
 from runbook.services.mysql.rows import LARGEST_PACKET, RowDump, row_sum
 from runbook.store import BackupWriter
-from runbook.wording import first, plural
 
 _RETRIES = 2
 """How often a backup begins again because of something that may not happen twice."""

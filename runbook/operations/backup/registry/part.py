@@ -10,6 +10,7 @@ from typing import Any
 
 import pandas as pd
 
+from runbook._util.wording import first, plural
 from runbook.errors import BackupError, EndpointTimeout, EndpointUnreachable, ServiceError
 from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
@@ -32,7 +33,6 @@ from runbook.services.registry.steps import READ_ONLY
 from runbook.services.registry.usage import images_from
 from runbook.steps.containers import RECREATE
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural
 
 RESTORE_TAGS = "restore-tags"
 """The gate before tags get the images that they have in a backup."""

@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.containers import running_containers

@@ -16,17 +16,17 @@ from itertools import chain
 from pathlib import Path
 from typing import IO
 
+from runbook._util.hashing import file_sha256, sha256
+from runbook._util.paths import open_regular
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import FileDigest, PathStatus
 from runbook.facts.packages import ChangedFile, ChangedFiles, PackageHeader
-from runbook.hashing import file_sha256, sha256
 from runbook.operations.backup.software.harvest import ASKED, Harvest, files_in
 from runbook.operations.backup.software.inventory import PackageInUse
 from runbook.operations.backup.software.parsing import parse_package
 from runbook.operations.backup.software.rebuilding import Rebuild, build_of
-from runbook.paths import open_regular
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import state_path

@@ -20,8 +20,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import IO, cast
 
+from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
 from runbook.steps.rpm_header import MAGIC, SIGNED_MD5, RpmHeader, headers_in
 
 _CHUNK = 1 << 20

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from runbook._util.wording import first, plural
 from runbook.errors import BackupError
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.software import inventory
@@ -19,7 +20,6 @@ from runbook.secrets import mask
 from runbook.site import ROLES, Site
 from runbook.site.software import CONTENTS, SavedFile, SavedImageArchive, SavedPackage, SoftwareContents
 from runbook.store import BackupWriter
-from runbook.wording import first, plural
 
 T = TypeVar("T", bound=Hashable)
 _ZOOKEEPER_ITEM, _JAVA_ITEM = "ZooKeeper", "Java"

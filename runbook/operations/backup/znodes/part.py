@@ -16,6 +16,7 @@ from typing import Any
 import pandas as pd
 from kazoo.exceptions import BadArgumentsError, InvalidACLError, NoAuthError, NodeExistsError, NoNodeError
 
+from runbook._util.wording import first, plural, size
 from runbook.errors import ApplyFailed, BackupError, CheckFailed, HostUnreachable, ServiceError, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.files import FileText
@@ -53,7 +54,6 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
 from runbook.site import HostParameters
 from runbook.store import Backup, BackupWriter
-from runbook.wording import first, plural, size
 
 RESTORE_ZNODES = "restore-znodes"
 """The gate before Marathon's state in ZooKeeper is replaced."""

@@ -15,7 +15,7 @@ from itertools import pairwise
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import ServiceError, StepFailed
 from runbook.facts.processes import ProcessDetails
 from runbook.remote.hosts import Hosts

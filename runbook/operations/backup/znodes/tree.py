@@ -24,11 +24,11 @@ from kazoo.protocol.serialization import Create, Delete, Exists, GetACL, GetChil
 from kazoo.protocol.states import ZnodeStat
 from kazoo.security import ACL, OPEN_ACL_UNSAFE, Id, Permissions, make_digest_acl_credential
 
+from runbook._util.wording import plural
 from runbook.errors import BackupError
 from runbook.events import emit_progress
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.secrets import Secret
-from runbook.wording import plural
 
 BATCH = 128
 """Znodes whose requests are under way at once. Each may have 1 MB. The order of the lines in a backup depends on it."""

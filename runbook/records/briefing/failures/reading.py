@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from runbook import outcomes
+from runbook._util.wording import chapter_name
 from runbook.errors import HINT, RERUN, RUN_AGAIN
 from runbook.findings import Finding, Severity
 from runbook.outcomes import Outcome
@@ -15,7 +16,6 @@ from runbook.records.history import NO_END, ChapterHistory, SectionHistory
 from runbook.records.journal import Entry
 from runbook.remote.modes import Mode, Status
 from runbook.views.excerpts import SHORT, evidence
-from runbook.wording import chapter_name
 
 _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 """How older records begin the reason why a chapter died."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from runbook._util.wording import first
 from runbook.records.briefing import gates
 from runbook.records.briefing.failures.commands import filled, next_command
 from runbook.records.briefing.failures.failure import Failure
@@ -15,7 +16,6 @@ from runbook.records.history import UNKNOWN
 from runbook.records.journal import Entry
 from runbook.views.excerpts import evidence
 from runbook.views.lines import Line
-from runbook.wording import first
 
 NAMED = 3
 """Maximum number of sections, checks or parameters that an entry names."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import replace
 
-from runbook.concurrency import run_concurrently
+from runbook._util.concurrency import run_concurrently
 from runbook.errors import EndpointUnreachable, RunbookError
 from runbook.facts.files import PathStatus
 from runbook.remote.engine.fetching import host_facts

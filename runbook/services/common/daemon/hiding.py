@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
-from runbook.hashing import sha256
+from runbook._util.hashing import sha256
 from runbook.secrets import MASK, mask_arguments
 from runbook.secrets.words import is_secret_value, names_secret
 from runbook.services.common.daemon.start_script import UNKNOWN

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
@@ -22,7 +23,6 @@ from runbook.services.common.daemon.settings import DesiredSettings, SettingChan
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged
 from runbook.steps.services import starts
-from runbook.wording import plural
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from runbook._util.wording import first, plural
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flags import Flags, FlagSource
@@ -26,7 +27,6 @@ from runbook.services.common.daemon.spellings import same_znode, znode_path
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.common.zookeeper_session import session_of
 from runbook.site import HostParameters, Role, Site
-from runbook.wording import first, plural
 
 MESOS, MARATHON = "mesos.zk_path", "marathon.zk_path"
 """The parameters that name a znode."""

@@ -10,6 +10,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from runbook._util.wording import size
 from runbook.causes import KnownCause
 from runbook.facts import Found
 from runbook.facts.files import FileText, text_of
@@ -18,7 +19,6 @@ from runbook.facts.processes import OpenFiles, ProcessDetails
 from runbook.findings import Finding
 from runbook.services.common.rules.daemon import HostDaemon, daemon_rule
 from runbook.services.common.rules.log_causes import TOO_FEW_FILES, TOO_FEW_THREADS
-from runbook.wording import size
 
 SUSPENDED = KnownCause(
     "daemon.suspended",

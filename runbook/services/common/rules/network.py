@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from runbook._util.wording import first
 from runbook.causes import Kind, KnownCause
 from runbook.facts import Found, HostFacts
 from runbook.facts.firewall import FilterRule, FilterRules, Packet
@@ -18,7 +19,6 @@ from runbook.findings import Finding
 from runbook.services.common.rules.daemon import HostDaemon, daemon_rule
 from runbook.services.common.rules.ports import is_loopback, own_sockets
 from runbook.site import HostParameters, Role
-from runbook.wording import first
 
 BLOCKED = KnownCause(
     "daemon.blocked",

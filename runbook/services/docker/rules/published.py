@@ -6,13 +6,13 @@ import shlex
 from dataclasses import replace
 from itertools import pairwise
 
+from runbook._util.wording import first
 from runbook.facts import HostFacts
 from runbook.facts.containers import ContainerDetails
 from runbook.facts.firewall import FilterRules, Packet
 from runbook.facts.processes import Processes
 from runbook.findings import Finding
 from runbook.services.common.rules.network import BLOCKED
-from runbook.wording import first
 
 
 def blocked(host: HostFacts, port: int, container_port: int, packet: Packet | None = None) -> Finding | None:

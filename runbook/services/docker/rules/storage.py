@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 
+from runbook._util.wording import plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged
 from runbook.causes.rule import CannotTell
 from runbook.facts import HostFacts
@@ -20,7 +21,6 @@ from runbook.facts.units import Unit
 from runbook.findings import Finding, Severity
 from runbook.services.docker.rules.messages import OF_STARTS, POOL_FULL
 from runbook.steps.containers import TASK_PREFIX
-from runbook.wording import plural
 
 MANY = 50
 """Exited containers of Mesos are reported if a host has at least this many."""

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+from runbook._util.wording import duration, first, plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
@@ -34,7 +35,6 @@ from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.questions import slave_hosts
 from runbook.services.mesos.sandbox import output_file
 from runbook.site.app_chapters import own_apps
-from runbook.wording import duration, first, plural
 
 RECENT = 300.0
 """Seconds for which a failure explains an app whose next launch is not delayed."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from runbook._util.wording import plural
 from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, logged
 from runbook.causes.gaps import current_contacts
 from runbook.causes.rule import CannotTell
@@ -28,7 +29,6 @@ from runbook.services.mesos.questions import leader_state, leading
 from runbook.services.mesos.rules.daemons import MasterDaemon
 from runbook.services.mesos.rules.logs import naming_flag_files
 from runbook.services.mesos.rules.settings import FOREIGN_IP, OTHER_ZNODE, foreign_ip, other_znode, setting, unless_kept
-from runbook.wording import plural
 
 SILENT = KnownCause(
     "marathon.silent",

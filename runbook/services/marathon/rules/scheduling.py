@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
+from runbook._util.wording import first, plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
 from runbook.causes.thresholds import Thresholds, share_of
 from runbook.findings import Finding, Severity
@@ -20,7 +21,6 @@ from runbook.services.mesos.model import FAILED, MesosAmounts, SlaveRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.services.mesos.resources import readable
 from runbook.views.headroom import Gauge
-from runbook.wording import first, plural
 
 UNITS = {"cpus": "CPUs", "mem": "MB of memory", "disk": "MB of disk"}
 PLACEMENTS = 20_000

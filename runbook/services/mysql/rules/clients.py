@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from pymysql.constants import ER
 
+from runbook._util.wording import first, plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, question
 from runbook.causes.gaps import Obstacle, note
 from runbook.causes.rule import CannotTell
@@ -39,7 +40,6 @@ from runbook.services.mysql.rules.messages import LOG
 from runbook.services.mysql.rules.server import containers, deployed, finding
 from runbook.services.mysql.steps import ROOT_PASSWORD, SECRETS, data_host
 from runbook.site.mysql_definition import is_on_host_network, server_mapping
-from runbook.wording import first, plural
 
 LONG = 10
 """Seconds after which a lock counts as held, and a client as waiting for it."""

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 
+from runbook._util.wording import first, size
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule
 from runbook.causes.thresholds import share_of
 from runbook.facts import Found, HostFacts, Unknown
@@ -25,7 +26,6 @@ from runbook.services.overview.rules.directories import (
 from runbook.services.overview.rules.large_files import with_large_files
 from runbook.site import Site
 from runbook.views.headroom import Gauge
-from runbook.wording import first, size
 
 _LARGEST = "du -axk {mount} | sort -n | tail -n 20"
 _FULLEST = r"find {mount} -xdev -printf '%h\n' | awk '{{n[$0]++}} END {{for (d in n) print n[d], d}}' | sort -n | tail"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from runbook._util.wording import size
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged
 from runbook.causes.rule import CannotTell
 from runbook.facts import HostFacts
@@ -12,7 +13,6 @@ from runbook.facts.files import FileText, text_of
 from runbook.facts.logs import JournalLines, LogEnd
 from runbook.facts.system import Clock, Platform
 from runbook.findings import Finding, Severity
-from runbook.wording import size
 
 _LASTING = "add the setting to a file in /etc/sysctl.d, or a reboot undoes it"
 _BY_MEMORY = "ps -eo rss,pid,user,comm --sort -rss | head"

@@ -7,12 +7,12 @@ import shlex
 from collections.abc import Mapping
 from dataclasses import replace
 
+from runbook._util.wording import size
 from runbook.facts import Found, HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.disks import DiskSpace, LargeFiles
 from runbook.findings import Finding
 from runbook.services.overview.rules.directories import DOCKER, LOGS, SANDBOXES, Content
-from runbook.wording import size
 
 SHARE = 0.05
 """A file that takes less of the used space is not what fills a disk."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
+from runbook._util.wording import first
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
 from runbook.errors import RunbookError
 from runbook.facts import HostFacts
@@ -22,7 +23,6 @@ from runbook.services.versions.order import unreadable
 from runbook.services.versions.review import unfit
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Role
-from runbook.wording import first
 
 
 def _risk(name: str, cause: str, hint: str, chapters: str = "", severity: Severity = Severity.PROBLEM) -> KnownCause:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from runbook._util.wording import first
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
 from runbook.errors import ServiceError, StepFailed
 from runbook.facts import HostFacts
@@ -19,7 +20,6 @@ from runbook.services.registry.location import RegistrySettings
 from runbook.services.registry.questions import is_read_only
 from runbook.services.registry.rules.served import CAUSES, ServedPort, log_since_start
 from runbook.site import Site
-from runbook.wording import first
 
 APPLY = "runbook apply SITE --chapters 7 --hosts {host}"
 _SOURCE = "distribution 2.8.2, registry/registry.go and registry/handlers/app.go"

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from runbook._util.concurrency import run_concurrently
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, host_rule, logged, question
 from runbook.causes.gaps import note
-from runbook.concurrency import run_concurrently
 from runbook.errors import ServiceError
 from runbook.facts import HostFacts
 from runbook.facts.containers import ContainerDetails

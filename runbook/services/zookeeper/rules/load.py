@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook._util.wording import plural, size
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule, host_rule, question
 from runbook.causes.thresholds import share_of
 from runbook.facts import HostFacts
@@ -17,7 +18,6 @@ from runbook.services.zookeeper.questions import ensemble, member_loads
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.rules.log_causes import TOO_MANY_CONNECTIONS
 from runbook.views.headroom import Gauge
-from runbook.wording import plural, size
 
 _DEFAULT_CONNECTIONS = "60"
 

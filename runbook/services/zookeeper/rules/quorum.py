@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook._util.wording import plural
 from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
 from runbook.facts import HostFacts
 from runbook.findings import Finding
 from runbook.services.common.rules import network
 from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
-from runbook.wording import plural
 
 _SOURCE = "ZooKeeper's Administrator's Guide of 3.4.6, Clustered Setup"
 _VERIFY = "runbook verify SITE --chapters 1"

@@ -12,8 +12,8 @@ from click.testing import CliRunner
 from fake_marathon import parameters
 from model_host import ModelHost
 
+from runbook._util.hashing import file_sha256
 from runbook.cli import main
-from runbook.hashing import file_sha256
 from runbook.operations.backup.software.harvest import Harvest
 from runbook.operations.backup.software.parsing import parse_package, parsed
 from runbook.site import zookeeper_archive

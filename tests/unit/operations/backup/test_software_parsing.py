@@ -9,8 +9,8 @@ from functools import partial
 import pytest
 from saved_software import SAMPLE, image, image_files, tar
 
+from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
-from runbook.hashing import sha256
 from runbook.operations.backup.software.parsing import Parser, parse_image, parse_package, parse_zookeeper, parsed
 
 IMAGE = image("shop:1")[:4096]  # three members and the end, without padding, as Docker writes it

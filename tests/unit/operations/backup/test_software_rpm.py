@@ -13,8 +13,8 @@ import pytest
 from local_host import ME, MY_GROUP, LocalHost
 from needs import needs_program
 
+from runbook._util.hashing import file_sha256
 from runbook.errors import StepFailed
-from runbook.hashing import file_sha256
 from runbook.operations.backup.software.packages import OMITTED
 from runbook.operations.backup.software.parsing import parse_package, parsed
 from runbook.operations.backup.software.rebuilding import Rebuild

@@ -13,7 +13,7 @@ import pytest
 from mesos_site import site
 
 from runbook import events
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import LockHeld
 from runbook.operations.drain import command, quorums
 from runbook.operations.drain.command import command_lock, run_command

@@ -15,7 +15,6 @@ from model_docker import STOPPED, run_in_container, running_docker, silenced, st
 from model_host import STARTED, ModelHost, on_models
 from model_system import with_system
 
-from runbook.board.output import BYTES, tail
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.facts.containers import InspectedContainer
@@ -34,6 +33,7 @@ from runbook.operations.drain import DrainSlaves, ReturnSlaves
 from runbook.operations.drills import faults
 from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
+from runbook.pages.board.output import BYTES, tail
 from runbook.remote.engine.guarding import CallGuards
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode

@@ -22,10 +22,10 @@ from model_daemons import LATER, start, write_flags, write_unit
 from model_host import ModelHost, on_models
 from model_mesos import MesosHost
 
+from runbook._util.hashing import sha256
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.facts import Unknown
 from runbook.facts.units import ManagerEnvironment
-from runbook.hashing import sha256
 from runbook.operations.drain.settings import survive_restart
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts

@@ -14,9 +14,9 @@ from logged_ids import logged_ids
 from loopback import Loopback, answer
 from marathon_answers import VERSION, in_11, task
 
-from runbook.board import actions
 from runbook.causes import Area
 from runbook.errors import AppInvalid, ApplyFailed, GateRefused, StepFailed
+from runbook.pages.board import actions
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon import groups, stalls

@@ -10,8 +10,8 @@ import pytest
 from fake_marathon import FakeMarathon, marathon_site
 from marathon_answers import VERSION, in_11
 
-from runbook.board.actions import KillTask, Restart, RollBack, Scale
 from runbook.errors import CheckFailed, GateRefused
+from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
 from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status

@@ -13,8 +13,8 @@ import tenacity
 from drill_notes import keep_notes_in_memory
 from fake_marathon import FakeMarathon, marathon_site, parameters
 
+from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, EndpointUnreachable, ParameterError
-from runbook.hashing import sha256
 from runbook.outcomes import Outcome
 from runbook.records import journal
 from runbook.remote.checks import CheckOutcome

@@ -8,7 +8,7 @@ from typing import Any, cast
 import pandas as pd
 import pytest
 
-from runbook.board.readers import reason_to_wait
+from runbook.pages.board.readers import reason_to_wait
 from runbook.services.marathon.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.diagnose import explain

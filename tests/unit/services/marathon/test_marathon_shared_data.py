@@ -12,10 +12,10 @@ from fake_marathon import FakeMarathon, marathon_site, parameters
 from marathon_answers import VERSION
 from model_docker import running_docker
 
-from runbook.board.actions import Restart, RollBack, Scale
 from runbook.errors import EndpointTimeout, GateRefused, StepFailed
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.operations.backup.apps.restore import AppPlanner, SavedApp
+from runbook.pages.board.actions import Restart, RollBack, Scale
 from runbook.remote.engine.step import Change
 from runbook.remote.modes import Mode, Status
 from runbook.services.marathon import shared_data

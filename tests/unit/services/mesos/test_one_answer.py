@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from model_cluster import ModelCluster
 
-from runbook.board.health import ClusterReadings, node_states
-from runbook.board.sources import Reading
-from runbook.board.state import MesosState
 from runbook.errors import NoLeader
+from runbook.pages.board.health import ClusterReadings, node_states
+from runbook.pages.board.sources import Reading
+from runbook.pages.board.state import MesosState
 from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.questions import instance_views

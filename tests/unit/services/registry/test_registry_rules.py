@@ -16,6 +16,7 @@ from model_docker import running_docker
 from model_host import ModelHost
 from registry_site import ADDRESS, EDITED, PACKAGED, inspected, site
 
+from runbook._util.hashing import sha256
 from runbook.causes.rule import Rule
 from runbook.errors import CredentialsRefused, EndpointUnreachable, RegistryTooOld, ServiceError, TlsMismatch
 from runbook.facts import FactUnknown, Unknown
@@ -26,7 +27,6 @@ from runbook.facts.firewall import FilterRule, FilterRules, FilterTable
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.replies import HttpReply, Reply
 from runbook.findings import Finding
-from runbook.hashing import sha256
 from runbook.services.registry.questions import is_read_only
 from runbook.services.registry.rules import clients, server
 from runbook.services.registry.trust import KEY

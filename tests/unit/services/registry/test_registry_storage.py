@@ -10,8 +10,8 @@ import pytest
 from local_host import write_program
 from registry_site import site
 
+from runbook._util.hashing import sha256
 from runbook.findings import Finding
-from runbook.hashing import sha256
 from runbook.remote.hosts import Output
 from runbook.services.registry.garbage import DryRunFailed, Garbage, dry_run_script, read_dry_run
 from runbook.services.registry.storage import damaged_files, damaged_script

@@ -16,9 +16,9 @@ from model_host import CLOCK, STARTED, ModelHost, on_models
 from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, site
 from registry_trust import read_trust
 
+from runbook._util.hashing import sha256
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.facts import Unknown
-from runbook.hashing import sha256
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode

@@ -13,11 +13,11 @@ from local_host import ME, PRESENT, LocalHost
 from model_host import STARTED, ModelHost, on_models
 from zookeeper_payloads import HADOOP, ZOO_CFG, running_member, site, site_in
 
+from runbook._util.hashing import sha256
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts.logs import LogEnd, LogLines
 from runbook.facts.units import Enablement
 from runbook.facts.users import DeniedPaths, UserName
-from runbook.hashing import sha256
 from runbook.operations.members.ensemble import require_reconfig
 from runbook.operations.members.transition import check_restarts
 from runbook.remote.engine.step import Change, Step

@@ -12,7 +12,7 @@ from local_host import PRESENT, LocalHost, write_program
 from model_host import STARTED, ModelHost
 from zookeeper_payloads import running_member, site, site_in
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.facts.units import ManagerEnvironment

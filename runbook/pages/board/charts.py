@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from runbook.board.labels import Labels
-from runbook.board.state import MesosState, ProgressSample
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.state import MesosState, ProgressSample
 from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import TaskRecord
 from runbook.views import plots

@@ -13,7 +13,7 @@ from runbook.steps.api import ApiStep
 if TYPE_CHECKING:
     import ipywidgets
 
-    from runbook.board.output import Stream
+    from runbook.pages.board.output import Stream
 
 
 class ClusterBoard(PageChapter):
@@ -31,8 +31,8 @@ class ClusterBoard(PageChapter):
         Raises ParameterError for another language.
         """
         if self._page is None:
-            from runbook.board.labels import Labels
-            from runbook.board.page import BoardPage
+            from runbook.pages.board.labels import Labels
+            from runbook.pages.board.page import BoardPage
 
             labels = Labels(language)
             self._page = BoardPage(
@@ -51,6 +51,6 @@ class ClusterBoard(PageChapter):
             self._marathon.close()
 
     def _read_output(self, host: str, task: str, stream: Stream) -> str:
-        from runbook.board.output import tail
+        from runbook.pages.board.output import tail
 
         return tail(self.hosts(), host, task, stream)

@@ -31,7 +31,7 @@ class RegistryConsole(PageChapter):
     def show(self) -> ipywidgets.Widget:
         """Return the page as a widget. Several cells can show it."""
         if self._page is None:
-            from runbook.console.page import ConsolePage
+            from runbook.pages.console.page import ConsolePage
 
             self._page = ConsolePage(self.session, self.registry, self.site, self.mode, self.directory, self.end)
         return self._page.widget

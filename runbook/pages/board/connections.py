@@ -6,10 +6,10 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any, cast
 
-from runbook.board import readers
-from runbook.board.sources import Source
-from runbook.board.state import MarathonEvent, MesosState
 from runbook.causes.diagnosis import Diagnosis
+from runbook.pages.board import readers
+from runbook.pages.board.sources import Source
+from runbook.pages.board.state import MarathonEvent, MesosState
 from runbook.remote.ssh import routes
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.checks import masters_of

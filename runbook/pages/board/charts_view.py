@@ -8,10 +8,10 @@ from functools import partial
 
 import ipywidgets
 
-from runbook.board import charts, markup
-from runbook.board.labels import Labels
-from runbook.board.state import MesosState, ProgressSample
 from runbook.errors import RunbookError
+from runbook.pages.board import charts, markup
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.state import MesosState, ProgressSample
 from runbook.pages.markup import error as error_message
 from runbook.pages.markup import quiet
 from runbook.pages.workers import CancelToken, Throttle, Worker

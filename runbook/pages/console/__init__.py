@@ -11,6 +11,6 @@ request; only the visible rows are sent to the browser; images are read when the
 - `served`: `runbook console`.
 """
 
-from runbook.console.chapter import RegistryConsole
+from runbook.pages.console.chapter import RegistryConsole
 
 __all__ = ["RegistryConsole"]

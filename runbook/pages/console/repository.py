@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from runbook.console.search import newest_first
 from runbook.errors import RunbookError
+from runbook.pages.console.search import newest_first
 from runbook.pages.workers import CancelToken, Throttle
 
 if TYPE_CHECKING:

@@ -8,8 +8,12 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from runbook.board.sources import Publish
-from runbook.board.state import (
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import duration
+from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
+from runbook.facts import Unknown
+from runbook.pages.board.sources import Publish
+from runbook.pages.board.state import (
     Containers,
     MarathonEvent,
     MarathonState,
@@ -20,9 +24,6 @@ from runbook.board.state import (
     RepositoryRecord,
     WaitingApp,
 )
-from runbook.concurrency import run_concurrently
-from runbook.errors import RunbookError, ServiceError, UnexpectedAnswer
-from runbook.facts import Unknown
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import session_of
@@ -35,7 +36,6 @@ from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import names_of_slaves
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr, parse_srvr
 from runbook.site import HostParameters, Site
-from runbook.wording import duration
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts

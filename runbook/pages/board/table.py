@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple
 import anywidget
 import traitlets
 
-from runbook.board.labels import Labels
+from runbook.pages.board.labels import Labels
 from runbook.views.marks import mark_of
 
 ROWS = 12

@@ -13,13 +13,13 @@ import ipywidgets
 import traitlets
 from markupsafe import Markup
 
-from runbook.board import markup, rows
-from runbook.board.actions import KillTask, Restart, Scale
-from runbook.board.labels import Labels
-from runbook.board.output import ReadOutput, Stream
-from runbook.board.sources import Publish, Source
-from runbook.board.state import MesosState
-from runbook.board.table import DataTable, Row
+from runbook.pages.board import markup, rows
+from runbook.pages.board.actions import KillTask, Restart, Scale
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.output import ReadOutput, Stream
+from runbook.pages.board.sources import Publish, Source
+from runbook.pages.board.state import MesosState
+from runbook.pages.board.table import DataTable, Row
 from runbook.pages.markup import badge, definitions, mono, quiet
 from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible

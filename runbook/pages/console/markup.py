@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from markupsafe import Markup
 
+from runbook._util.wording import first, plural, size
 from runbook.pages.markup import definitions, error, mono, quiet, section, table
-from runbook.wording import first, plural, size
 
 if TYPE_CHECKING:
-    from runbook.console.repository import RepositoryContent, SharedLayer
-    from runbook.console.search import CatalogState
+    from runbook.pages.console.repository import RepositoryContent, SharedLayer
+    from runbook.pages.console.search import CatalogState
 
 DIGITS = 12
 """Hexadecimal digits of a shortened digest, as in Docker."""

@@ -16,17 +16,17 @@ from typing import Any
 
 import ipywidgets
 
-from runbook.board import markup, rows
-from runbook.board.actions import RollBack
-from runbook.board.app_page import AppPage
-from runbook.board.charts_view import ChartsView
-from runbook.board.connections import Sources, sources_of
-from runbook.board.health import ClusterReadings, node_states
-from runbook.board.labels import Labels
-from runbook.board.output import ReadOutput
-from runbook.board.sources import Reading, Source
-from runbook.board.state import MarathonEvent, MarathonState, ProgressSample
-from runbook.board.table import DataTable
+from runbook.pages.board import markup, rows
+from runbook.pages.board.actions import RollBack
+from runbook.pages.board.app_page import AppPage
+from runbook.pages.board.charts_view import ChartsView
+from runbook.pages.board.connections import Sources, sources_of
+from runbook.pages.board.health import ClusterReadings, node_states
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.output import ReadOutput
+from runbook.pages.board.sources import Reading, Source
+from runbook.pages.board.state import MarathonEvent, MarathonState, ProgressSample
+from runbook.pages.board.table import DataTable
 from runbook.pages.markup import heading, quiet, style
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun, ActionSession
@@ -129,7 +129,7 @@ class BoardPage:
         self._on_tab()
         return ipywidgets.VBox(
             [
-                ipywidgets.HTML(style() + style("runbook.board", "board.css")),
+                ipywidgets.HTML(style() + style("runbook.pages.board", "board.css")),
                 self._panel.connection,
                 row(self._heading, self._panel.end_button).add_class("rc-top"),
                 self._panel.ended,

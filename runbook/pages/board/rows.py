@@ -10,9 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from runbook.board.labels import Labels
-from runbook.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState
-from runbook.board.table import Column, Row, Share
+from runbook._util.wording import megabytes, number, size
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState
+from runbook.pages.board.table import Column, Row, Share
 from runbook.secrets import mask
 from runbook.services.marathon import completeness
 from runbook.services.marathon.apps import app_of_task
@@ -21,7 +22,6 @@ from runbook.services.marathon.tables import task_place
 from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
-from runbook.wording import megabytes, number, size
 
 MB = 1 << 20
 """The bytes of one MB in the amounts of Mesos."""

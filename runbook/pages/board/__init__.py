@@ -13,6 +13,6 @@ The page is made for 1,000 slaves with 20,000 tasks: the state of Mesos is decod
 the visible rows of a table are sent to the browser.
 """
 
-from runbook.board.chapter import ClusterBoard
+from runbook.pages.board.chapter import ClusterBoard
 
 __all__ = ["ClusterBoard"]

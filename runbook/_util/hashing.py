@@ -6,7 +6,7 @@ import hashlib
 from io import BufferedReader
 from pathlib import Path
 
-from runbook.paths import cached_until_modified, open_regular
+from runbook._util.paths import cached_until_modified, open_regular
 
 
 def sha256(data: bytes) -> str:

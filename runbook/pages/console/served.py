@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from runbook.console.chapter import RegistryConsole
+from runbook.pages.console.chapter import RegistryConsole
 from runbook.pages.server import ServedPage
 from runbook.services.registry import Registry
 from runbook.site import Site

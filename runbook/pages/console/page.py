@@ -15,10 +15,11 @@ from typing import Any
 
 import ipywidgets
 
-from runbook.console import markup
-from runbook.console.repository import RepositoryContent, RepositoryReader
-from runbook.console.search import RESULTS, CatalogIndex, SearchQuery, SearchResult
+from runbook._util.wording import plural
 from runbook.errors import RunbookError
+from runbook.pages.console import markup
+from runbook.pages.console.repository import RepositoryContent, RepositoryReader
+from runbook.pages.console.search import RESULTS, CatalogIndex, SearchQuery, SearchResult
 from runbook.pages.markup import error as error_message
 from runbook.pages.markup import heading, style
 from runbook.pages.panel import SessionPanel
@@ -31,7 +32,6 @@ from runbook.services.registry.names import repository_name, tag_name
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.site import Site
 from runbook.steps.api import ApiStep
-from runbook.wording import plural
 
 DEBOUNCE = 0.25
 """Seconds without a key press after which a search begins."""

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from runbook.concurrency import poll
+from runbook._util.concurrency import poll
+from runbook._util.wording import plural
 from runbook.errors import AppLocked, StepFailed
 from runbook.events import Note, emit_note
 from runbook.remote.engine.step import Change
@@ -25,7 +26,6 @@ from runbook.services.marathon.shared_data import DataWriters
 from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
 from runbook.steps.api import ApiStep, State
-from runbook.wording import plural
 
 CANCELLED = 30.0
 """Seconds that Marathon may take to cancel a deployment that is rolled back."""

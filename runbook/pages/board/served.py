@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from runbook.board.chapter import ClusterBoard
+from runbook.pages.board.chapter import ClusterBoard
 from runbook.pages.server import ServedPage
 
 BOARD = ServedPage(Path("notebooks/operations/cluster_board.ipynb"), "Board of {site.name}", ClusterBoard)
