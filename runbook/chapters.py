@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from runbook.rollout.notebooks import Notebook
     from runbook.services.docker.chapter import DockerHosts as DockerHosts
     from runbook.services.marathon.chapter import MarathonChapter as MarathonChapter
-    from runbook.services.mesos.chapter import MesosMasters as MesosMasters
-    from runbook.services.mesos.chapter import MesosSlaves as MesosSlaves
+    from runbook.services.mesos.master.chapter import MesosMasters as MesosMasters
+    from runbook.services.mesos.slave.chapter import MesosSlaves as MesosSlaves
     from runbook.services.mysql.chapter import MySql as MySql
     from runbook.services.overview.chapter import Overview as Overview
     from runbook.services.registry.chapter import RegistryChapter as RegistryChapter
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 MODULES: Mapping[str, str] = {
     "Overview": "runbook.services.overview.chapter",
     "ZooKeeper": "runbook.services.zookeeper.chapter",
-    "MesosMasters": "runbook.services.mesos.chapter",
-    "MesosSlaves": "runbook.services.mesos.chapter",
+    "MesosMasters": "runbook.services.mesos.master.chapter",
+    "MesosSlaves": "runbook.services.mesos.slave.chapter",
     "MarathonChapter": "runbook.services.marathon.chapter",
     "DockerHosts": "runbook.services.docker.chapter",
     "MySql": "runbook.services.mysql.chapter",

@@ -13,7 +13,7 @@ import rehearsal
 from docs.example import ROOT
 from docs.transcripts.reader import Reader
 from rehearsal.waiting import next_second
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.site import Site

@@ -17,10 +17,12 @@ from runbook.secrets import Secret
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.http.client import Timeouts
 from runbook.services.common.typed_table import TIME
-from runbook.services.marathon import apps, deployments, tables
-from runbook.services.marathon.apps import App, AppDifference, app_id
+from runbook.services.marathon import definitions as apps
+from runbook.services.marathon import tables
+from runbook.services.marathon.apps import deployments
+from runbook.services.marathon.apps.deployments import Progress
 from runbook.services.marathon.client import TIMEOUTS, AppChange, InstanceView, Marathon
-from runbook.services.marathon.deployments import Progress
+from runbook.services.marathon.definitions import App, AppDifference, app_id
 from runbook.services.marathon.model import MarathonTask, seconds
 from runbook.site import Site
 

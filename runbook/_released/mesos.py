@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any, Literal
 
 import pandas as pd
@@ -18,16 +19,21 @@ from runbook.causes.catalogue import causes_of
 from runbook.causes.cause import in_general
 from runbook.errors import NoLeader, RunbookError
 from runbook.findings import Severity
+from runbook.remote.engine.step import Step
 from runbook.secrets import mask
 from runbook.services.common.http.client import Timeouts
 from runbook.services.common.typed_table import SPAN, TIME
 from runbook.services.mesos import tables
 from runbook.services.mesos.client import MesosMaster, MesosSlave, State, _Daemon
 from runbook.services.mesos.election import Election, MasterRecord, MasterView, address_of, judge_masters
-from runbook.services.mesos.flags import slave_warnings
+from runbook.services.mesos.flags import SLAVE, slave_warnings
+from runbook.services.mesos.master.guards import before_stop_of_master
 from runbook.services.mesos.model import SCALARS
-from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
+from runbook.services.mesos.slave.info import Incompatibility, Machine, SlaveInfo, incompatibilities
+from runbook.services.mesos.steps import StopSlave, stopped
+from runbook.site import Site
 from runbook.site.ports import PortRanges
+from runbook.steps import Service
 
 # clients
 
@@ -411,3 +417,9 @@ def milestones_table(lines: Iterable[str], milestones: Mapping[str, re.Pattern[s
             if match := pattern.search(line.rstrip()):
                 rows[name] |= {"reached": True, "detail": match[1], "line": line.strip()}
     return table(rows.values(), "milestone reached detail line", reached="boolean")
+
+
+def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step, ...]:
+    if program == SLAVE:
+        return stopped(StopSlave, program, consequence)
+    return stopped(Service, program, consequence, partial(before_stop_of_master, site))

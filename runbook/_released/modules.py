@@ -44,6 +44,15 @@ _PACKAGES = {
     "runbook.services.common.http": "http=client routed_pools",
     "runbook._util": ("concurrency exit_handlers hashing interactive names paths sockets stdio wording"),
     "runbook.pages": ("board console"),
+    "runbook.services.marathon.apps": (
+        "app_chapter=chapter app_data=data capacity completeness deployments diagnose fit images listing own_apps "
+        "recovery rollback room shared_data stranded temporary validity waiting"
+    ),
+    "runbook.services.marathon.daemon": ("checks framework log_causes packagings restore_guard stalls steps"),
+    "runbook.services.mesos.master": ("weights"),
+    "runbook.services.mesos.slave": (
+        "forecast maintenance packaging reset sandbox slave_info=info slave_tasks=tasks slaves=rolling"
+    ),
 }
 """The modules that each package took from its parent; as `old=new` where the name has changed too."""
 
@@ -77,6 +86,7 @@ MODULES = _moved() | {
     "runbook.export.reading.secret_words": "runbook.secrets.words",
     "runbook.operations.cluster_check.baseline": "runbook.causes.baseline",
     "runbook.operations.cluster_check.thresholds": "runbook.causes.thresholds",
+    "runbook.services.marathon.apps": "runbook.services.marathon.definitions",
     "runbook.operations.status": "runbook.services.overview.status",
     "runbook.remote.read_ahead": "runbook._released.steps",
     "runbook.services.common.daemon.fitting": "runbook.services.common.daemon.writing",
@@ -86,5 +96,20 @@ MODULES = _moved() | {
 NOW_PACKAGES = _PACKAGES.keys() & MODULES.keys()
 """The old modules whose path is that of a package now."""
 
-SPLIT: dict[str, tuple[str, ...]] = {}
+
+def _below(package: str, modules: str) -> tuple[str, ...]:
+    return tuple(f"{package}.{module}" for module in modules.split())
+
+
+_MARATHON, _MESOS = "runbook.services.marathon", "runbook.services.mesos"
+
+SPLIT = {
+    f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks"),
+    f"{_MESOS}.chapter": _below(_MESOS, "master.chapter slave.chapter"),
+    f"{_MESOS}.checks": _below(_MESOS, "master.checks slave.checks"),
+    f"{_MESOS}.guards": _below(_MESOS, "master.guards slave.guards"),
+    f"{_MESOS}.steps": _below(_MESOS, "master.steps slave.steps"),
+    f"{_MESOS}.slave.reset": _below(_MESOS, "steps"),
+    f"{_MESOS}.slave.rolling": _below(_MESOS, "slave.steps slave.checks slave.offers"),
+}
 """The modules that have taken names from an old one. It still has them all, whether its file remains or not."""

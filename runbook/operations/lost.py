@@ -23,8 +23,9 @@ from runbook.remote.ssh.connection import connect
 from runbook.remote.ssh.login import Login
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.registry.usage import images_from as images_from
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Site

@@ -16,8 +16,9 @@ from runbook.remote.gates.approval import Plan
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
-from runbook.services.marathon.checks import Instances
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES

@@ -2,8 +2,8 @@
 
 A definition keeps the form of Marathon's API. What has only one reading is converted: `no` for a boolean, `2G` for
 memory, a number for a text, and `"2"` for a number. A field that is not listed here is kept as it is: which fields
-exist depends on the version of Marathon, and `runbook.services.marathon.apps.dropped_fields` reports those that it
-would ignore.
+exist depends on the version of Marathon, and `runbook.services.marathon.definitions.dropped_fields` reports those
+that it would ignore.
 
 Sources: AppDefinition.json of Marathon 1.1, and app.raml of 1.5 and later.
 """

@@ -24,9 +24,10 @@ from runbook.errors import ChapterFailed, DriftFound, ServiceError
 from runbook.remote.gates.consent import Consent
 from runbook.rollout.approvals.plan_limit import limit_of
 from runbook.rollout.supervision import Supervisor, Terms, supervising
-from runbook.services.marathon.checks import Instances, MarathonFramework
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.marathon.daemon.checks import Instances, MarathonFramework
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import GATES, Site
 from runbook.steps import services
 

@@ -10,8 +10,8 @@ from asking import Ask
 
 from rehearsal import Node
 from runbook.operations.move_registry.steps import tags_of
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.services.registry import Registry

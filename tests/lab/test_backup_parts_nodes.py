@@ -9,8 +9,8 @@ from chapters import Operate
 
 from rehearsal import Lab
 from runbook.operations.move_registry.steps import tags_of
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.services.registry import Registry

@@ -14,9 +14,10 @@ from rehearsal import Lab
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
 from runbook.operations.drain import chapter
 from runbook.operations.drain.chapter import SIZES
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
-from runbook.services.mesos.checks import Registrations, masters_of
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 
 

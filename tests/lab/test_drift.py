@@ -13,8 +13,9 @@ from runbook.errors import GateRefused
 from runbook.remote.modes import Status
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
-from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.slave.chapter import MesosSlaves
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 
 pytestmark = pytest.mark.usefixtures("rolled_out")

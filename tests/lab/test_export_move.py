@@ -23,8 +23,8 @@ from kubernetes.cluster import Cluster, running_cluster
 
 from rehearsal import Lab
 from rehearsal.waiting import until
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
 

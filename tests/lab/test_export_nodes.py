@@ -17,8 +17,8 @@ from click.testing import CliRunner
 from rehearsal import Lab
 from rehearsal.waiting import until
 from runbook.cli import main
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
 

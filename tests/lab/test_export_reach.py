@@ -28,8 +28,8 @@ from test_export_move import Workstation
 
 from rehearsal import Lab
 from rehearsal.waiting import until
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
 pytestmark = pytest.mark.long(part="export")

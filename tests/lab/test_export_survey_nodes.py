@@ -14,8 +14,8 @@ from rehearsal.waiting import until
 from runbook.export import run
 from runbook.export.model import ImageFacts
 from runbook.export.reading import sources
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.services.registry.client import Registry
 from runbook.site import Site
 

@@ -20,7 +20,8 @@ from runbook.errors import ServiceError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.bundle.reading import SoftwareBundle
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import Registrations, masters_of
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 from runbook.store import Identities, Store
 

@@ -14,9 +14,10 @@ from rehearsal import Lab
 from runbook.errors import ChapterFailed, GateRefused, NotFound
 from runbook.remote.modes import Status
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site

@@ -18,9 +18,10 @@ import rehearsal as labs
 from rehearsal import Lab
 from rehearsal.waiting import until
 from runbook.errors import CheckFailed, DriftFound, GateRefused, StepFailed
+from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.stranded import stranded_tasks
-from runbook.services.mesos.checks import MasterEnsemble, masters_of
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
 

@@ -15,8 +15,11 @@ from framework import Framework, task
 from rehearsal import Lab, Node
 from runbook.errors import ApplyFailed, ChapterFailed, DriftFound
 from runbook.remote.modes import Status
-from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
-from runbook.services.mesos.checks import MasterEnsemble, Registrations, masters_of
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.chapter import MesosSlaves
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 
 pytestmark = pytest.mark.usefixtures("rolled_out")

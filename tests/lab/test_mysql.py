@@ -23,7 +23,7 @@ from runbook.errors import (
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.secrets import Secret
-from runbook.services.marathon.deployments import AbsentApp
+from runbook.services.marathon.apps.deployments import AbsentApp
 from runbook.services.mysql.chapter import MySql
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account, MySqlServer

@@ -14,7 +14,7 @@ from rehearsal import Lab, Node
 from runbook.errors import DriftFound
 from runbook.operations.cluster_check import ClusterCheck
 from runbook.operations.collect import CollectDiagnostics
-from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 
 pytestmark = pytest.mark.usefixtures("rolled_out")

@@ -10,8 +10,8 @@ import pytest
 import yaml
 from chapters import Operate, changed
 
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
 APPS = ("/store/db", "/store/api", "/store/web")

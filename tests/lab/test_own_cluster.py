@@ -20,8 +20,8 @@ from click.testing import CliRunner
 from rehearsal import Lab
 from runbook._util.concurrency import poll
 from runbook.cli import main
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
 pytestmark = pytest.mark.long(part="changes")

@@ -14,8 +14,8 @@ from restore_desk import Desk
 
 from rehearsal import Lab
 from rehearsal.waiting import next_second
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 
 pytestmark = [pytest.mark.long(part="backups"), pytest.mark.usefixtures("operate")]

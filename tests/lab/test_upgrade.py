@@ -17,8 +17,9 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.overview import preflight
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.table import Component

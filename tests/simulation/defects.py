@@ -20,9 +20,9 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.rollout.resuming.scope import Scope
 from runbook.services.common.daemon import fitting, znodes
-from runbook.services.marathon.deployments import AppStep
+from runbook.services.marathon.apps.deployments import AppStep
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions import order
 from runbook.services.zookeeper.checks import Ensemble

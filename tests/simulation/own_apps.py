@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.shared_data import DataWriters
 
 from .model import NEVER_STARTS
 from .moves import Edit

@@ -18,10 +18,10 @@ from runbook.services.common.daemon.drift import StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import ForeignFlags, OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
-from runbook.services.marathon.restore_guard import BlockStartForRestore
+from runbook.services.marathon.daemon.restore_guard import BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag
-from runbook.services.mesos.packaging import SlavePackaging
-from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
+from runbook.services.mesos.slave.packaging import SlavePackaging
+from runbook.services.mesos.slave.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mysql.steps import RetiredSecrets
 from runbook.steps import Absent, Command, CommandService, Directory, EditedFile, File, Package, Service
 from runbook.steps.images import Image

@@ -18,8 +18,9 @@ from runbook.rollout import outline
 from runbook.services.common import typed_table
 from runbook.services.common.daemon import addresses
 from runbook.services.mesos import flags as mesos_flags
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.configuration import desired_master
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.zookeeper import config, running
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.checks import Ensemble

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from runbook.services.mesos.forecast import ENDED_TASKS
+from runbook.services.mesos.slave.forecast import ENDED_TASKS
 
 from .moves import Command, Edit, Setup
 from .parameters import Parameters

@@ -18,7 +18,7 @@ from runbook.facts.system import HelpText
 from runbook.operations.adopt.discovery import Access, Discovery, members
 from runbook.operations.adopt.survey import HostSurvey, daemon_steps
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.definitions import App
 from runbook.services.mesos.flags import MASTER, SLAVE, master_flags, slave_flags
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.registry.location import CONFIG

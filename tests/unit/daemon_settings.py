@@ -6,10 +6,10 @@ from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags, FlagSource
 from runbook.services.common.daemon.writing import edits_for, seen_from, unless_refused
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import configuration
-from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.mesos.master import steps as master_steps
 from runbook.site import HostParameters, Site
 
 
@@ -43,7 +43,7 @@ def settings(site: Site, flags: Flags) -> tuple[Step, ...]:
 
     def steps() -> tuple[Step, ...]:
         if flags.source.unit == MASTER:
-            return mesos.master_settings(site, flags.host or site.hosts[0], flags)
+            return master_steps.master_settings(site, flags.host or site.hosts[0], flags)
         write = configuration.written if flags.source.unit == SLAVE else marathon.written
         return write(site, edits(site, flags), flags)
 

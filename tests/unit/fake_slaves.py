@@ -22,8 +22,8 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos.client import Masters
-from runbook.services.mesos.forecast import Forecast
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.slave.forecast import Forecast
 from runbook.site import Site
 from runbook.steps import Absent, File
 

@@ -16,7 +16,7 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile
 from runbook.facts.logs import JournalLines, LogLines, MatchingLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, HostCapacity, ProgramPath
-from runbook.services.mesos.reset import latest_path
+from runbook.services.mesos.slave.reset import latest_path
 
 HUNG = Unknown("Docker did not answer within 30 s")
 

@@ -81,15 +81,18 @@ from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import workload as docker_workload
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.guarding.step import JudgedStep
-from runbook.services.marathon import restore_guard, temporary
-from runbook.services.marathon import steps as marathon_steps
+from runbook.services.marathon.apps import temporary
+from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.recovery import CrashDrill
+from runbook.services.marathon.daemon import restore_guard
+from runbook.services.marathon.daemon import steps as marathon_steps
 from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.flags import ListFlag, flag_source
-from runbook.services.mesos.packaging import SlavePackaging
-from runbook.services.mesos.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
-from runbook.services.mesos.slave_info import Incompatibility
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.slave import steps as slave_steps
+from runbook.services.mesos.slave.info import Incompatibility
+from runbook.services.mesos.slave.packaging import SlavePackaging
+from runbook.services.mesos.slave.reset import EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
 from runbook.services.mysql import client as mysql_client
 from runbook.services.mysql import scratch as mysql_scratch
 from runbook.services.mysql import steps as mysql_steps
@@ -200,10 +203,11 @@ def steps_of(site: Site) -> Iterator[Step]:
     yield SlavePackaging(site.mesos)
     yield OwnUnit(flag_source(mesos_steps.SLAVE))
     yield RefusedSettings("mesos-slave", "unknown", "")
-    yield mesos_steps.master_service(site, "restart-master", "a master is away")
+    yield master_steps.master_service(site, "restart-master", "a master is away")
     for program in (mesos_steps.MASTER, mesos_steps.SLAVE):
         yield from mesos_steps.drift(site, uninstalled(site, program))
-        yield from mesos_steps.off(program, "it is gone")
+    yield from mesos_steps.stopped(Service, mesos_steps.MASTER, "it is gone")
+    yield from mesos_steps.stopped(mesos_steps.StopSlave, mesos_steps.SLAVE, "it is gone")
     yield ResetSlaveMetadata("/var/lib/mesos", "1-S0", (Incompatibility("port", "1", "2"),), ("t",))
     yield EndSlaveTasks(("/var/lib/mesos",), "1-S0")
     yield EndLeftoverTasks(("/var/lib/mesos", "/tmp/mesos"))
@@ -215,7 +219,7 @@ def steps_of(site: Site) -> Iterator[Step]:
         yield from zookeeper.settings(site, host)
         yield from first_settings(site, mesos_steps.MASTER, host)
         yield from first_settings(site, mesos_steps.SLAVE, host)
-        yield mesos_steps.slave_service(site, host)
+        yield slave_steps.slave_service(site, host)
         yield from marathon_steps.start_steps(site, host, uninstalled(site, "marathon", host))
         yield from docker_steps.image_steps(site, host)
         yield from docker_steps.configured_service(site, host)

@@ -262,7 +262,7 @@ def _add_cluster(
 
 
 def _ask_mesos(site: Site, content: SourceContent) -> None:
-    from runbook.services.mesos.checks import masters_of
+    from runbook.services.mesos.client import masters_of
 
     with masters_of(site) as masters:
         content.slaves.extend(

@@ -20,8 +20,8 @@ from runbook.operations.adopt.mysql import mysql_id as mysql_id
 from runbook.secrets import SHORTEST, Place, mask_data, names_of_secrets
 from runbook.secrets.recognition import holds_secret
 from runbook.secrets.words import is_certain_secret
-from runbook.services.marathon.apps import STATE, App, image_of, port_mappings_of
-from runbook.services.marathon.temporary import is_temporary
+from runbook.services.marathon.apps.temporary import is_temporary
+from runbook.services.marathon.definitions import STATE, App, image_of, port_mappings_of
 from runbook.services.registry import as_app
 from runbook.site.mysql_definition import placeholders
 

@@ -17,8 +17,8 @@ from runbook.operations.adopt.survey import UNITS
 from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.operations.adopt.writing import WIDTH
 from runbook.secrets import mask
-from runbook.services.marathon.apps import App, docker_of, image_of
-from runbook.services.marathon.temporary import is_temporary
+from runbook.services.marathon.apps.temporary import is_temporary
+from runbook.services.marathon.definitions import App, docker_of, image_of
 from runbook.services.registry.as_app import is_registry
 from runbook.site import ROLES, Role, Site
 from runbook.views.tables import Table

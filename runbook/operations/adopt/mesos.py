@@ -15,7 +15,7 @@ from runbook.operations.adopt.draft import Draft, Section, most_common, needs_al
 from runbook.operations.adopt.survey import DaemonSurvey, number, zookeeper_url
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
 from runbook.services.mesos.resources import Value, parse_attributes, parse_resources, show
-from runbook.services.mesos.slave_info import DEFAULT_PORT, DEFAULT_PORTS
+from runbook.services.mesos.slave.info import DEFAULT_PORT, DEFAULT_PORTS
 from runbook.site.ports import PortRanges
 from runbook.site.schema import MesosParameters
 

@@ -36,9 +36,10 @@ from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal
 from runbook.services.docker import settings as docker_settings
 from runbook.services.docker import steps as docker
-from runbook.services.marathon import steps as marathon
-from runbook.services.mesos import steps as mesos
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.overview.leftovers import rsyslog_rules
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import has_cgroup_v2
@@ -434,8 +435,8 @@ def daemon_steps(site: Site) -> Mapping[str, PackagedDaemon]:
     """Return the step for each packaged daemon, by unit name."""
     host = site.hosts[0]
     return {
-        MASTER: mesos.master_service(site),
-        SLAVE: mesos.slave_service(site, host),
+        MASTER: master_steps.master_service(site),
+        SLAVE: slave_steps.slave_service(site, host),
         marathon.PROGRAM: marathon.service(site, host),
         docker.UNIT: docker.service(site),
     }

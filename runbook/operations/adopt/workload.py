@@ -9,7 +9,7 @@ from runbook.errors import ServiceError
 from runbook.operations.adopt.apps import mysql_id
 from runbook.operations.adopt.discovery import Access, Discovery, services_site
 from runbook.operations.adopt.reports import marathon_at
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.definitions import App
 
 
 @dataclass(frozen=True)

@@ -22,10 +22,9 @@ from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.diff import ABSENT, before_after
 from runbook.remote.gates.request import GateRequest
-from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.client import MesosMaster
+from runbook.services.mesos.client import MesosMaster, masters_of
 from runbook.services.mesos.election import RECOVERED
-from runbook.services.mesos.maintenance import SCHEDULE
+from runbook.services.mesos.slave.maintenance import SCHEDULE
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 

@@ -29,7 +29,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.secrets import mask
-from runbook.services.marathon.apps import app_id, app_of
+from runbook.services.marathon.definitions import app_id, app_of
 from runbook.services.registry import as_app
 from runbook.site import Site
 from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore

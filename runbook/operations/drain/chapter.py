@@ -30,14 +30,14 @@ from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, refuse_containers
 from runbook.services.common.systems import require_systemd
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.deployments import DEADLINE
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import DEADLINE
 from runbook.services.marathon.model import MarathonApp, MarathonTask
-from runbook.services.mesos.checks import Registrations, masters_of
-from runbook.services.mesos.client import Masters
-from runbook.services.mesos.forecast import forecasts
-from runbook.services.mesos.maintenance import MachineState, MaintenanceMode, is_idle
+from runbook.services.mesos.client import Masters, masters_of
+from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.forecast import forecasts
+from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMode, is_idle
 from runbook.site import HostParameters, Site
 from runbook.site.arguments import LocalCommand, OperationArguments, Positive, SlaveNames
 from runbook.views.tables import Table

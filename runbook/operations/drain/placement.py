@@ -12,12 +12,12 @@ from enum import StrEnum
 import pandas as pd
 
 from runbook.services.common.host_data import Storage
-from runbook.services.marathon.apps import App
-from runbook.services.marathon.capacity import ClusterCapacity, Shortage, SlaveFit
+from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage, SlaveFit
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.tables import Task
-from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 
 

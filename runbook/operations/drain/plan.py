@@ -12,8 +12,8 @@ from runbook.operations.drain.placement import Effect, TaskMove, consequences_ta
 from runbook.operations.drain.surplus import Surplus
 from runbook.remote.gates.request import GateRequest
 from runbook.services.common.daemon.costs import INTERRUPT as INTERRUPT
-from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
-from runbook.services.marathon.deployments import CHANGE
+from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL
+from runbook.services.marathon.apps.deployments import CHANGE
 from runbook.services.marathon.model import MarathonApp
 
 DRAIN = "drain-slave"

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from runbook.operations.operation import completeness
 from runbook.remote.checks import CheckOutcome
-from runbook.services.mesos.checks import MasterEnsemble
-from runbook.services.mesos.guards import with_votes
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.master.guards import with_votes
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES

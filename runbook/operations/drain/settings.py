@@ -8,7 +8,7 @@ from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flags import Flags, FlagSource
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.steps import ROLES
 from runbook.site import HostParameters

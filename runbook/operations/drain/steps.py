@@ -17,13 +17,13 @@ from runbook.operations.drain.surplus import Scaling
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change
+from runbook.services.marathon.apps.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import SLAVE
-from runbook.services.mesos.forecast import Forecast
-from runbook.services.mesos.reset import describe_loss
-from runbook.services.mesos.slaves import gated
+from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.reset import describe_loss
+from runbook.services.mesos.slave.steps import gated
 from runbook.steps import Service
 from runbook.steps.services import starts
 

@@ -26,10 +26,10 @@ from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
+from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import is_rolled_out, with_known_health
-from runbook.services.marathon.stalls import none_stalled
-from runbook.services.marathon.steps import restart_stalled
+from runbook.services.marathon.daemon.stalls import none_stalled
+from runbook.services.marathon.daemon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary
 from runbook.site import HostParameters, Role, Site

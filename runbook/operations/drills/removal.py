@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from runbook._util.wording import duration
 from runbook.remote.checks import CheckOutcome
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.maintenance import MachineState
+from runbook.services.mesos.slave.maintenance import MachineState
 from runbook.site import HostParameters
 
 COUNTERS = ("master/slave_removals", "master/recovery_slave_removals")

@@ -21,12 +21,13 @@ from runbook.operations.drills.removal import Removals
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.request import GateRequest
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.marathon.apps import minor_version
-from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
+from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.definitions import minor_version
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import duration, flag_value
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES

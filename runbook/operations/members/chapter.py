@@ -29,18 +29,20 @@ from runbook.services.common.daemon.flags import OwnUnit
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.systems import require_systemd
 from runbook.services.docker.chapter import DockerHosts
+from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.steps import flag_source as marathon_flags
-from runbook.services.marathon.steps import restart_stalled
-from runbook.services.marathon.stranded import stranded_tasks
-from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
-from runbook.services.mesos.checks import MasterEnsemble, masters_of
-from runbook.services.mesos.flags import SLAVE, flag_source
+from runbook.services.marathon.daemon.checks import Instances
+from runbook.services.marathon.daemon.steps import flag_source as marathon_flags
+from runbook.services.marathon.daemon.steps import restart_stalled
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.flags import SLAVE, flag_source, replicated_log
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.maintenance import MachineState, MaintenanceMode
-from runbook.services.mesos.steps import QUORUM, quorum_consequence, replicated_log
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.master.steps import QUORUM, quorum_consequence
+from runbook.services.mesos.slave.chapter import MesosSlaves
+from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.versions.review import require_installable

@@ -15,8 +15,9 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.services.common import logs
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.mesos.checks import REPLICA, MasterEnsemble, masters_of
+from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import MASTER, directories
+from runbook.services.mesos.master.checks import REPLICA, MasterEnsemble
 from runbook.site import HostParameters, Site
 
 

@@ -11,10 +11,10 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.flags import MASTER, replicated_log
 from runbook.services.mesos.flags import directories as mesos_directories
-from runbook.services.mesos.guards import before_stop_of_master
-from runbook.services.mesos.steps import QUORUM_FILE, replicated_log
+from runbook.services.mesos.master.guards import before_stop_of_master
+from runbook.services.mesos.master.steps import QUORUM_FILE
 from runbook.services.zookeeper import boot
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.config import ZooCfg

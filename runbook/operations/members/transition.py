@@ -12,7 +12,7 @@ from runbook.errors import StepFailed
 from runbook.operations.arguments import Validation, previous_site, with_former_hosts
 from runbook.operations.lost import LostHosts
 from runbook.services.common.versions import version_numbers
-from runbook.services.mesos.steps import quorum_consequence
+from runbook.services.mesos.master.steps import quorum_consequence
 from runbook.services.mysql.steps import data_host
 from runbook.site import HostParameters, Role, Site
 from runbook.site.overrides import OVERRIDABLE, uses

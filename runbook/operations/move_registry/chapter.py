@@ -32,7 +32,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.marathon.apps import image_of
+from runbook.services.marathon.definitions import image_of
 from runbook.services.registry import checks, steps
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.client import Registry

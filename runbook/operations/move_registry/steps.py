@@ -17,9 +17,9 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.ssh.shell import quote
-from runbook.services.marathon.apps import App, image_of
+from runbook.services.marathon.apps.deployments import CHANGE, NamedAppStep
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import CHANGE, NamedAppStep
+from runbook.services.marathon.definitions import App, image_of
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.inventory import RegistryInventory

@@ -15,14 +15,14 @@ from runbook._util.wording import plural
 from runbook.errors import AppLocked, StepFailed
 from runbook.events import Note, emit_note
 from runbook.remote.engine.step import Change
-from runbook.services.marathon.app_data import AppTransition, guarded
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps.data import AppTransition, guarded
+from runbook.services.marathon.apps.deployments import CHANGE
+from runbook.services.marathon.apps.diagnose import explain_lock, slaves_of
+from runbook.services.marathon.apps.recovery import KILL
+from runbook.services.marathon.apps.rollback import rollback_transitions
+from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import CHANGE
-from runbook.services.marathon.diagnose import explain_lock, slaves_of
-from runbook.services.marathon.recovery import KILL
-from runbook.services.marathon.rollback import rollback_transitions
-from runbook.services.marathon.shared_data import DataWriters
+from runbook.services.marathon.definitions import App, app_id
 from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
 from runbook.steps.api import ApiStep, State

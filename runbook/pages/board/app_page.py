@@ -24,9 +24,9 @@ from runbook.pages.markup import badge, definitions, mono, quiet
 from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK, mask_data
-from runbook.services.marathon.apps import field_values
-from runbook.services.marathon.capacity import AppPlacement, ClusterCapacity
+from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import field_values
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 

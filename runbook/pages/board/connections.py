@@ -12,7 +12,7 @@ from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MarathonEvent, MesosState
 from runbook.remote.ssh import routes
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import masters_of
 from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
 

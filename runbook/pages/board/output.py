@@ -13,7 +13,7 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.logs import LogEnd
 from runbook.secrets import mask
-from runbook.services.mesos.sandbox import output_file
+from runbook.services.mesos.slave.sandbox import output_file
 
 if TYPE_CHECKING:
     from runbook.remote.hosts import Hosts

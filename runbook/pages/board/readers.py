@@ -27,10 +27,10 @@ from runbook.pages.board.state import (
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import session_of
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.waiting import summary
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonTask
-from runbook.services.marathon.waiting import summary
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import read_election
 from runbook.services.mesos.host_names import names_of_slaves
@@ -97,7 +97,7 @@ def marathon_state(
 
     With `site`, the leader is recognised under any name.
     """
-    from runbook.services.marathon.checks import views_of
+    from runbook.services.marathon.daemon.checks import views_of
 
     apps, queue = marathon.apps_with_tasks(), marathon.queue()
     waiting = list(_waiting(marathon, queue, mesos())) if queue else []

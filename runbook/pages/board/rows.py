@@ -15,8 +15,8 @@ from runbook.pages.board.labels import Labels
 from runbook.pages.board.state import Containers, MarathonEvent, MarathonState, MesosState, RegistryState
 from runbook.pages.board.table import Column, Row, Share
 from runbook.secrets import mask
-from runbook.services.marathon import completeness
-from runbook.services.marathon.apps import app_of_task
+from runbook.services.marathon.apps import completeness
+from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.marathon.tables import task_place
 from runbook.services.mesos.host_slaves import host_name

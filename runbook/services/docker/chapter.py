@@ -21,14 +21,15 @@ from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.drills import distinct_settings
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
-from runbook.services.marathon import temporary
-from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
-from runbook.services.marathon.apps import app_id, app_of
-from runbook.services.marathon.deployments import DeployedApp
+from runbook.services.marathon.apps import temporary
+from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
+from runbook.services.marathon.apps.deployments import DeployedApp
+from runbook.services.marathon.definitions import app_id, app_of
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.tables import placed_tasks
-from runbook.services.mesos import forecast, slaves
 from runbook.services.mesos.flags import SLAVE
+from runbook.services.mesos.slave import forecast, rolling
+from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.versions.order import review_route
 from runbook.site import HostParameters
 from runbook.site.app_chapters import CLOCK, demonstrates
@@ -115,14 +116,16 @@ class DockerHosts(ChapterWithApps):
         if not hosts:
             return ApplyResult(name, self.mode, ())
         if self.mode is not Mode.PLAN:
-            return slaves.roll_out(self.site, hosts)
+            return rolling.roll_out(self.site, hosts)
         foreseen = {
             host: replace(slave, docker=True, restarts=slave.restarts or not slave.docker)
             for host, slave in forecast.forecasts(self.site, hosts).items()
         }
-        destructive = slaves.destroying(foreseen)
+        destructive = rolling.destroying(foreseen)
         return hosts.apply(
-            lambda host: slaves.start_steps(self.site, host, foreseen[host.name], self.mode, destructive=destructive),
+            lambda host: slave_steps.start_steps(
+                self.site, host, foreseen[host.name], self.mode, destructive=destructive
+            ),
             name=name,
         )
 

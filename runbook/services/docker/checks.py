@@ -27,8 +27,8 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited
-from runbook.services.marathon.apps import docker_of
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import docker_of
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site

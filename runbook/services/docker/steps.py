@@ -36,8 +36,8 @@ from runbook.services.docker.declared import WRITTEN, DeclaredDockerSettings
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
-from runbook.services.marathon.apps import image_of
-from runbook.services.marathon.images import image_step
+from runbook.services.marathon.apps.images import image_step
+from runbook.services.marathon.definitions import image_of
 from runbook.services.versions.docker_package import installed_docker, storage_driver
 from runbook.services.versions.review import met_by_docker, unknown_newest
 from runbook.services.versions.routes import Hop, lost_storage, refuse, require_hop

@@ -21,15 +21,16 @@ from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, daemon_states
 from runbook.services.docker.workload import REMEMBER
 from runbook.services.guarding.step import JudgedStep
-from runbook.services.marathon import steps as marathon
-from runbook.services.marathon.checks import Instances, can_spare
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.daemon.checks import Instances, can_spare
 from runbook.services.marathon.model import MarathonTask
-from runbook.services.mesos import slaves
 from runbook.services.mesos import steps as mesos
-from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.flags import MASTER, SLAVE
-from runbook.services.mesos.forecast import forecasts
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave import rolling
+from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MarathonPackage, MesosPackage, keep_setup
 from runbook.services.zookeeper import steps as zookeeper
@@ -136,8 +137,8 @@ class _MesosRules(_Rules):
 class _MasterRules(_MesosRules):
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
         if step.running:
-            return JudgedStep(step, mesos.master_service(self.site, hosts=self.hosts, host=host))
-        return JudgedStep(step, _service(mesos.without_master(_without_roles(host), self.site), MASTER))
+            return JudgedStep(step, master_steps.master_service(self.site, hosts=self.hosts, host=host))
+        return JudgedStep(step, _service(master_steps.without_master(_without_roles(host), self.site), MASTER))
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         return MasterEnsemble.ask(self.site, self.hosts).order(hosts)
@@ -150,7 +151,7 @@ class _SlaveRules(_MesosRules):
     def __init__(self, hosts: Hosts, role: Role) -> None:
         super().__init__(hosts, role)
         expected = forecasts(self.site, self.hosts)
-        self._rolling = slaves.RollingSlaves(self.site, self.hosts, expected, slaves.destroying(expected))
+        self._rolling = rolling.RollingSlaves(self.site, self.hosts, expected, rolling.destroying(expected))
 
     def service(self, host: HostParameters, step: Service | CommandService) -> Step:
         steps = self._rolling.steps(host) if step.running else mesos.without_slave(_without_roles(host))
@@ -163,7 +164,7 @@ class _SlaveRules(_MesosRules):
         return self._rolling.works(host)
 
     def rollback_after(self) -> float:
-        return slaves.rollback_after(self.site)
+        return rolling.rollback_after(self.site)
 
 
 class _MarathonRules(_Rules):

@@ -31,19 +31,21 @@ from runbook.services.common.daemon.writing import steps_by_host
 from runbook.services.common.drills import distinct_settings, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable
-from runbook.services.marathon import checks, restore_guard, stalls, steps, temporary
-from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
-from runbook.services.marathon.apps import App, app_from_file, app_id, app_of
-from runbook.services.marathon.checks import Instances, MarathonFramework, StoredState, can_spare
+from runbook.services.marathon.apps import checks as app_checks
+from runbook.services.marathon.apps import temporary
+from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
+from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, ScaledApp
+from runbook.services.marathon.apps.own_apps import NAMED, undeclared
+from runbook.services.marathon.apps.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed
 from runbook.services.marathon.client import ELECTING, Marathon
-from runbook.services.marathon.deployments import AbsentApp, DeployedApp, ScaledApp
-from runbook.services.marathon.own_apps import NAMED, undeclared
-from runbook.services.marathon.recovery import NOT_COUNTED, CrashDrill, HostLosses, as_reviewed
+from runbook.services.marathon.daemon import restore_guard, stalls, steps
+from runbook.services.marathon.daemon.checks import Instances, MarathonFramework, StoredState, can_spare
+from runbook.services.marathon.definitions import App, app_from_file, app_id, app_of
 from runbook.services.marathon.tables import apps_table, placed_tasks, tasks_table
-from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
 from runbook.site import HostParameters, app_chapters
@@ -301,7 +303,7 @@ class MarathonChapter(ChapterWithApps):
         claim = f"{app_id(name)} answers '{text}'"
 
         def probe() -> CheckOutcome:
-            outcome = checks.answers(self.site, name, text)
+            outcome = app_checks.answers(self.site, name, text)
             if self._declared(name) is None:
                 return outcome
             return self._unless_left_out(outcome, partial(self._without_instances, name))
@@ -480,7 +482,7 @@ class MarathonChapter(ChapterWithApps):
     def _stand_in_answers(self) -> CheckOutcome:
         if not (running := self._stand_in.start()).holds:
             return running
-        outcome = checks.answers(self.site, temporary.COMMAND, GREETING)
+        outcome = app_checks.answers(self.site, temporary.COMMAND, GREETING)
         if outcome.holds or not self._slaves_without_nc:
             return outcome
         return CheckOutcome.not_evaluated(f"the app needs nc, which is missing on {first(self._slaves_without_nc, 20)}")

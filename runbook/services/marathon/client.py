@@ -46,7 +46,8 @@ from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.deployments import instance_url as instance_url
 from runbook.services.common.http.client import Answer, Endpoint, HttpClient, Timeouts, join_failures
 from runbook.services.marathon import groups
-from runbook.services.marathon.apps import (
+from runbook.services.marathon.command_health import health_in_mesos, lacks_results, with_results
+from runbook.services.marathon.definitions import (
     TASKS,
     App,
     AppDifference,
@@ -60,7 +61,6 @@ from runbook.services.marathon.apps import (
     update_of,
     without_fields,
 )
-from runbook.services.marathon.command_health import health_in_mesos, lacks_results, with_results
 from runbook.services.marathon.exchange import AWAIT_ELECTION, ask, not_marathon
 from runbook.services.marathon.model import DEFINITION, MarathonApp
 from runbook.site import HostParameters, Site

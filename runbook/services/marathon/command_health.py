@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from runbook.errors import SecretError, ServiceError
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import masters_of
 from runbook.site import Site
 
 

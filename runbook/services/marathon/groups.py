@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from runbook.errors import NotFound
 from runbook.services.common.versions import version_numbers
-from runbook.services.marathon.apps import App, app_id, as_request, dependencies_of
+from runbook.services.marathon.definitions import App, app_id, as_request, dependencies_of
 
 _OLDER_FORMS = {"uris": "fetch", "ports": "portDefinitions"}
 

@@ -9,11 +9,11 @@ from typing import Any
 from runbook.causes import Area, ClusterReading, question
 from runbook.causes.gaps import note
 from runbook.errors import ServiceError
-from runbook.services.marathon.apps import App, app_of
-from runbook.services.marathon.capacity import ClusterCapacity
-from runbook.services.marathon.checks import join_times, views_of
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
-from runbook.services.marathon.rollback import rollback_command
+from runbook.services.marathon.daemon.checks import join_times, views_of
+from runbook.services.marathon.definitions import App, app_of
 from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps

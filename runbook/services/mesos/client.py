@@ -284,3 +284,8 @@ def _object(answer: Answer, *keys: str) -> dict[str, Any]:
             answer=answer,
         )
     return content
+
+
+def masters_of(site: Site) -> Masters:
+    """Return clients for all masters of a site. Each client has the name of its host."""
+    return Masters(MesosMaster.of(site, host) for host in site.having("mesos_master"))

@@ -4,18 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from runbook.remote.engine.step import Step
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.step import Change, Step
+from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import connection_file, ip_of
+from runbook.services.common.daemon.configured import connected, in_place
 from runbook.services.common.daemon.flag_source import ZK_FILE, Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import with_digest
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
-from runbook.services.common.daemon.writing import declared_settings, found_settings, own_settings, write
+from runbook.services.common.daemon.writing import (
+    RefusedSettings,
+    declared_settings,
+    found_settings,
+    own_settings,
+    seen_from,
+    unless_refused,
+    write,
+)
 from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source, slave_flags
 from runbook.services.mesos.wrapper import LISTS
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
 from runbook.steps import Directory
+from runbook.steps.services import pending_paths
 
 
 def parameters_of(site: Site, program: str) -> MesosMasterParameters | MesosSlaveParameters:
@@ -75,3 +87,25 @@ def daemon(
         declared=declared_settings(source, site, host),
         edits=tuple(edits),
     )
+
+
+HostSettings = Callable[[HostParameters, Flags], Sequence[Step]]
+"""A function that returns the steps for the files that a daemon on a host must have."""
+
+
+def settings_in_place(
+    site: Site, hosts: Hosts | None, host: str, settings: HostSettings, change: Change, program: str
+) -> CheckOutcome:
+    """Check the `settings` of a daemon, except those that are written before `change` is made."""
+    sections = "sections 2.2.3 to 2.2.5" if program == MASTER else "section 3.2"
+    with connected(site, hosts) as reachable:
+        member = next(member for member in site.hosts if member.name == host)
+        flags = seen_from(site, member, Flags.ask(flag_source(program, site), reachable.only(host))[host])
+        needed = [
+            step for step in unless_refused(flags, lambda: settings(member, flags)) if not isinstance(step, Directory)
+        ]
+        for step in needed:
+            if isinstance(step, RefusedSettings):
+                return CheckOutcome(False, step.message, hint=step.hint, final=True)
+        others = [step for step in needed if not step.touches <= pending_paths(change)]
+        return in_place(reachable, host, others, f"apply {sections} first")

@@ -343,3 +343,8 @@ class ListFlag(Step):
             else:
                 unwanted.append(path)
         return script + (put_away(*unwanted) if unwanted else "")
+
+
+def replicated_log(work_dir: str) -> str:
+    """Return the directory with the log replica of a master."""
+    return f"{work_dir}/replicated_log"

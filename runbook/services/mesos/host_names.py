@@ -13,7 +13,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook.errors import RunbookError
 from runbook.services.common.daemon.addresses import machine_of
 from runbook.services.common.machines import normal, owners
-from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.site import Site
 

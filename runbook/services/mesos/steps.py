@@ -1,4 +1,4 @@
-"""The desired state of a host that runs a mesos-master or a mesos-slave (document 2.1 to 2.2.6, and 3.1 to 3.3).
+"""The steps that the hosts of masters and of slaves have in common: they get the same package (document 2.1, 3.1).
 
 The order of the steps matters. Mesosphere's package ships with `quorum` 1 and a ZooKeeper on localhost, and its
 post-install script enables both services: a master that starts before it is configured leads alone. Nor can the
@@ -10,66 +10,32 @@ order is therefore:
 
 If a run is interrupted, the units remain blocked; the next run completes the steps.
 
-Sources: Mesosphere's mesos-deb-packaging (build_mesos, mesos-init-wrapper, the post-install); 'Operational Guide' of
-Mesos' documentation (changing the master quorum); systemd.unit(5) (drop-ins, conditions).
+Sources: Mesosphere's mesos-deb-packaging (build_mesos, mesos-init-wrapper, the post-install); systemd.unit(5)
+(drop-ins, conditions).
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field, replace
-from functools import partial
+from dataclasses import dataclass, replace
 
-from runbook.errors import StepFailed
-from runbook.facts.files import text_of
 from runbook.remote.engine.step import Change, Step, host_of
-from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.common.daemon.protection import AsksForCredentials
-from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon
-from runbook.services.common.daemon.writing import edits_for
-from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.mesos.checks import has_replica, is_one_step
-from runbook.services.mesos.checks import replicated_log as replicated_log
-from runbook.services.mesos.configuration import daemon, desired_master, desired_slave, parameters_of, written
-from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE
-from runbook.services.mesos.guards import (
-    MasterGuard,
-    Observer,
-    SlaveGuard,
-    before_stop_of_master,
-    require_quorum_of_read_only,
-)
-from runbook.services.mesos.reset import StopSlave
+from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
+from runbook.services.mesos.configuration import parameters_of
+from runbook.services.mesos.flags import MASTER, PROTECTING, SLAVE, replicated_log
+from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MesosPackage
 from runbook.site import HostParameters, Site
-from runbook.steps import File, Service
+from runbook.steps import Service
+from runbook.steps.services import Guard
 from runbook.steps.units import PackagedUnit
 
 ROLES = {MASTER: "mesos_master", SLAVE: "mesos_slave"}
 """The role of the hosts that run each program."""
-
-SECTIONS = {
-    "2.2.3": ("quorum",),
-    "2.2.4": ("ip", "hostname"),
-    "2.2.5": ("zk", "port", "log_dir", "work_dir", "cluster"),
-}
-"""The flags of a master that each section of the document writes."""
-
-QUORUM_FILE = f"/etc/{MASTER}/quorum"
-QUORUM = "change-quorum"
-"""The gate for changing the quorum of masters that have already run."""
-_MOVED_LOG = "the master's log has moved"
-_NEW_QUORUM = "the quorum changes"
-
-
-# both programs
 
 
 def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
@@ -115,13 +81,11 @@ def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
     )
 
 
-def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step, ...]:
-    """Return the steps that stop and disable a program on a host without its role.
+def stopped(kind: type[Service], program: str, consequence: str, guard: Guard | None = None) -> tuple[Step, ...]:
+    """Return the steps that stop and disable a program.
 
-    Stopping a running program needs the gate `stop-PROGRAM`, which shows `consequence`, and for a slave its tasks. A
-    master is stopped only if the other masters of `site` keep their quorum.
+    Stopping a running program needs the gate `stop-PROGRAM`, which shows `consequence`.
     """
-    kind, guard = (StopSlave, None) if program == SLAVE else (Service, partial(before_stop_of_master, site))
     return AllowUnitStart(program), kind(
         program,
         running=False,
@@ -134,225 +98,23 @@ def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step,
 
 
 def without_slave(host: HostParameters) -> tuple[Step, ...]:
-    """Return the steps that stop and disable mesos-slave on a host without the role; none if the host has the role."""
-    return () if ROLES[SLAVE] in host.roles else off(SLAVE, "its tasks are lost when the master removes it, after 75 s")
+    """Return the steps that stop and disable mesos-slave on a host without the role; none if the host has the role.
 
-
-def without_master(host: HostParameters, site: Site | None = None) -> tuple[Step, ...]:
-    """Return the steps that stop and disable mesos-master on a host without the role; none if the host has the role.
-
-    An extra master can corrupt the replicated log.
+    The package enables both daemons, so a master's host needs this too.
     """
-    return () if ROLES[MASTER] in host.roles else off(MASTER, "one replica of the registry's log stops with it", site)
-
-
-# 2.2.3 to 2.2.5: a master
-
-
-def quorum_consequence(before: int, after: int) -> str:
-    """Return the consequence of changing the quorum of masters that have already run, as text for the gate.
-
-    Raises StepFailed if Mesos does not support the change.
-    """
-    if 1 in (before, after):
-        raise StepFailed(
-            f"this master has run with quorum {before}, expected {after}: switching to or from single-master mode "
-            "loses the registry, and masters with different logs corrupt it",
-            "if the registry may be lost (slaves register again; maintenance schedules and quotas are lost), stop all "
-            "masters, move replicated_log away from the work_dir of each, then run this again",
-        )
-    if abs(before - after) > 1:
-        raise StepFailed(
-            f"the quorum is {before}, expected {after}: Mesos can change it only by one at a time",
-            "change the number of masters in the parameters by two, apply, and repeat",
-        )
-    if after > before:
-        return (
-            f"quorum {before} -> {after}: the running masters are restarted before any new master starts, because "
-            f"more than {2 * before - 1} masters with a quorum of {before} can corrupt the log; writes to the registry "
-            "may pause during a restart"
-        )
-    return (
-        f"quorum {before} -> {after}: safe only after the masters that leave are stopped for good, because more than "
-        f"{2 * after - 1} masters can corrupt the log; writes to the registry wait during each restart"
-    )
+    if ROLES[SLAVE] in host.roles:
+        return ()
+    return stopped(StopSlave, SLAVE, "its tasks are lost when the master removes it, after 75 s")
 
 
 @dataclass(frozen=True)
-class Quorum(File):
-    """The file with the quorum of a master. Once the master has run, a change needs the gate `change-quorum`.
-
-    If masters run with a wrong quorum, the replicated log can split or cannot be written ('Operational Guide').
-    """
-
-    work_dir: str = field(kw_only=True)
-    in_force: str = field(default="", kw_only=True)
+class StopSlave(Service):
+    """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, host = super().plan(state, pending), host_of(state)
-        written = re.sub("[^0-9]", "", (text_of(host, self.path) or "")[:20])
-        desired, before = int(self._bytes), self.in_force or written
-        if not before or int(before) == desired or not has_replica(host, self.work_dir):
+        change = super().plan(state, pending)
+        if change is None or "stop" not in change.actions:
             return change
-        consequence = quorum_consequence(int(before), desired)
-        return change and replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM)
-
-
-@dataclass(frozen=True)
-class MasterService(ConfiguredDaemon):
-    """The daemon of a master. A restart that changes its quorum to `quorum` needs the gate `change-quorum`.
-
-    It may change its directory to `work_dir` if that has a replica.
-    """
-
-    quorum: int = field(kw_only=True)
-    work_dir: str = field(default="", kw_only=True)
-
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags, step = Flags.read(self.flags, host_of(state)), self
-        running = (flags.value("quorum") or "") if flags.launch.process else ""
-        # The guard refuses any other change of the quorum.
-        if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
-            step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
-        if running.isdecimal() and int(running) != self.quorum:
-            step = replace(step, irreversible=_NEW_QUORUM)
-        is_moved = flags.running_value("work_dir") not in (None, self.work_dir)
-        if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host_of(state), self.work_dir):
-            step = replace(step, flags=replace(self.flags, judged=self.flags.judged | {"work_dir"}))
-            step = replace(step, irreversible=_MOVED_LOG)
-        return super(MasterService, step).plan(state, pending)
-
-
-@dataclass(frozen=True)
-class WorkDir(File):
-    """The file that sets a master's work_dir, the directory that holds its log replica.
-
-    The step fails if the replica has not been moved to the new directory. A master that starts without its replica must
-    first copy the log from a quorum of the others; if two of three masters do so at the same time, there is no quorum
-    ('The Mesos Replicated Log' in the documentation of Mesos).
-    """
-
-    in_force: str = field(default="", kw_only=True)
-
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, host = super().plan(state, pending), host_of(state)
-        if change is None or change.content is None:
-            return change
-        before = self.in_force or (text_of(host, self.path) or "").partition("\n")[0]
-        desired = self._bytes.decode().strip()
-        if before.startswith("/") and has_replica(host, before) and not has_replica(host, desired):
-            raise StepFailed(
-                f"{self.path} is {before}, expected {desired}; its replica of the registry's log is in {before}",
-                f"on {KEEP_QUORUM}: systemctl stop {MASTER}; "
-                f"mv {quote(before)}/replicated_log {quote(desired)}/; then run this again",
-            )
-        if before != desired and has_replica(host, desired):
-            return replace(change, irreversible=_MOVED_LOG)
-        return change
-
-
-def master_settings(
-    site: Site, host: HostParameters, flags: Flags, names: Collection[str] | None = None
-) -> tuple[Step, ...]:
-    """Return the steps that write a master's flags with parameters of their own: those with these `names`, or all.
-
-    Raises StepFailed if they cannot be put in force.
-    """
-    site = site.on(host)
-    desired = {name: value for name, value in desired_master(site, host).items() if names is None or name in names}
-    return _master_files(site, edits_for(desired, flags), flags, with_url="zk" in desired)
-
-
-def _master_files(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[Step, ...]:
-    guarded: list[Step] = []
-    values = {edit.name: edit.value for edit in edits if edit.value is not None}
-    if "quorum" in values:
-        quorum, work_dir = flags.value("quorum") or "", flags.value("work_dir") or site.mesos.master.work_dir
-        if quorum != values["quorum"]:
-            require_quorum_of_read_only(site)
-        in_force = quorum if quorum.isdecimal() else ""
-        guarded.append(Quorum(QUORUM_FILE, f"{values['quorum']}\n", work_dir=work_dir, in_force=in_force))
-    if "work_dir" in values:
-        path = f"/etc/{MASTER}/work_dir"
-        guarded.append(WorkDir(path, f"{values['work_dir']}\n", in_force=flags.value("work_dir") or ""))
-    return written(site, edits, flags, *guarded, with_url=with_url)
-
-
-def master_start(
-    site: Site,
-    host: HostParameters,
-    flags: Flags,
-    *,
-    hosts: Hosts | None = None,
-    leaderless: bool = False,
-    configures: bool = False,
-) -> tuple[Step, ...]:
-    """Return the steps of 2.2.6. `configures`: they include those of `master_settings`. Raises StepFailed as that does.
-
-    Declared flags are written here, in one wave with the restart, so that a refused gate leaves no file behind.
-    """
-    site = site.on(host)
-    edits = edits_for({**(desired_master(site, host) if configures else {}), **flags.declared}, flags)
-    return (
-        *_master_files(site, edits, flags, with_url=configures),
-        *drift(site, flags),
-        AllowUnitStart(MASTER),
-        master_service(site, hosts=hosts, leaderless=leaderless, host=host, edits=edits),
-        *without_slave(host),
-    )
-
-
-def master_service(
-    site: Site,
-    gate: str | None = None,
-    consequence: str = "",
-    *,
-    hosts: Hosts | None = None,
-    leaderless: bool = False,
-    host: HostParameters | None = None,
-    edits: Sequence[Edit] = (),
-) -> ConfiguredDaemon:
-    """Return the step that keeps mesos-master running with its current configuration.
-
-    The step refuses to start a master without its settings, and to start or restart one if that could cost the quorum
-    or corrupt the log (`MasterGuard`). `gate`: the gate that a restart needs, if any. `consequence`: the text that the
-    gate shows. `hosts`: open connections to the masters, for these checks. `leaderless`: no master led before this
-    change, so a missing leader does not prevent a restart. `host`: the master whose flags are declared (default: the
-    first). `edits`: what earlier steps write.
-    """
-    host = host or site.having("mesos_master")[0]
-    site = site.on(host)
-    step = daemon(
-        site, MASTER, host, edits, partial(MasterService, quorum=site.quorum, work_dir=site.mesos.master.work_dir)
-    )
-    guard = UpgradeOrder(
-        site, "mesos_master", hosts, MasterGuard(site, partial(master_settings, site), hosts, leaderless)
-    )
-    return replace(step, gate=gate, consequence=consequence, guard=guard, has_guards=True)
-
-
-# 3.2 and 3.3: a slave
-
-
-def slave_service(
-    site: Site,
-    host: HostParameters,
-    *,
-    hosts: Hosts | None = None,
-    observe: Observer | None = None,
-    edits: Sequence[Edit] = (),
-) -> ConfiguredDaemon:
-    """Return the step that keeps mesos-slave running with its current configuration.
-
-    With KillMode=process the executors continue to run during a restart, and the slave reconnects to them; `roll_out`
-    checks that they did. The step refuses to start a slave without its settings, without a leader, or with settings
-    that need a reset. `hosts` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
-    """
-
-    def required(member: HostParameters, flags: Flags) -> Sequence[Step]:
-        desired = dict(desired_slave(site, member, docker=True))
-        del desired["containerizers"]  # they depend on whether Docker is installed
-        return written(site, edits_for(desired, flags), flags)
-
-    guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
-    return replace(daemon(site, SLAVE, host, edits), guard=guard, has_guards=True)
+        workload = MesosWorkload.read(host_of(state))
+        lost = ", ".join(workload.running()) or "none runs"
+        return replace(change, consequence=f"{change.consequence}: {lost}").listing(*workload.listings())

@@ -21,10 +21,10 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.ssh.routes import route_note
 from runbook.services.common.drills import why_off
 from runbook.services.common.sections import if_available, skipped
-from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
+from runbook.services.marathon.apps.recovery import KILL
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.recovery import KILL
+from runbook.services.marathon.definitions import App, app_id
 from runbook.services.mysql import checks, diagnose, logins, steps, tables
 from runbook.services.mysql.checks import SYSTEM, ClientAnswer, Placement
 from runbook.services.mysql.client import Account, MySqlCatalog, exec_script, read_catalog

@@ -22,9 +22,9 @@ from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.remote.checks import NOT_ANSWERING, CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import SANDBOX
-from runbook.services.marathon.apps import App, app_id, docker_of, volumes_of
+from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import is_rolled_out, task_counts
+from runbook.services.marathon.definitions import App, app_id, docker_of, volumes_of
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.normal_form import BRIDGE, normal_form
 from runbook.services.marathon.tables import Task, placed_tasks, seconds

@@ -12,10 +12,10 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
-from runbook.services.marathon.apps import App, AppDifference, tied_to
+from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
+from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import DeployedApp
+from runbook.services.marathon.definitions import App, AppDifference, tied_to
 from runbook.services.mysql import logins
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.places import DataPlace, DataPlaces

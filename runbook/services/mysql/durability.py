@@ -23,10 +23,10 @@ from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped
-from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import app_id, tied_to
+from runbook.services.marathon.apps.data import AppTransition
+from runbook.services.marathon.apps.recovery import KILL, NOT_COUNTED, as_reviewed
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.recovery import KILL, NOT_COUNTED, as_reviewed
+from runbook.services.marathon.definitions import app_id, tied_to
 from runbook.services.mysql import checks
 from runbook.services.mysql.checks import Placement, ProofRow
 from runbook.services.mysql.client import Account

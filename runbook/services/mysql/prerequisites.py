@@ -21,14 +21,14 @@ from runbook.findings import Finding, Severity
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.apps import App, app_id, hosts_of, image_of, tied_to
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.fit import slaves_of
+from runbook.services.marathon.definitions import App, app_id, hosts_of, image_of, tied_to
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import runs_docker
-from runbook.services.mesos.forecast import slave_states
 from runbook.services.mesos.host_names import host_names
+from runbook.services.mesos.slave.forecast import slave_states
 from runbook.services.mysql import data_version, restart
 from runbook.services.mysql.host import DataHost, MySqlContainer, shares
 from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of

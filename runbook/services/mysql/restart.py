@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes
-from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import App, docker_of, image_of, tied_to, volumes_of
+from runbook.services.marathon.apps.data import AppTransition
+from runbook.services.marathon.definitions import App, docker_of, image_of, tied_to, volumes_of
 from runbook.services.marathon.normal_form import upgrade_strategy
 from runbook.services.versions.table import Refusal, version_of_tag
 from runbook.site import Site

@@ -35,10 +35,10 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.marathon.apps import App, docker_of, tied_to
+from runbook.services.marathon.apps.fit import registered_hostname
+from runbook.services.marathon.apps.images import image_step
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.fit import registered_hostname
-from runbook.services.marathon.images import image_step
+from runbook.services.marathon.definitions import App, docker_of, tied_to
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.site.mysql_additions import DIRECTORY as DIRECTORY

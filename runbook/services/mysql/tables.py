@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 import pandas as pd
 
-from runbook.services.marathon.apps import app_id, field_values
+from runbook.services.marathon.definitions import app_id, field_values
 from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow
 from runbook.services.mysql.client import MySqlCatalog
 from runbook.services.mysql.steps import mysql_app

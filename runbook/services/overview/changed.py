@@ -22,7 +22,7 @@ from runbook.remote.modes import DIFFERING, Status
 from runbook.secrets import mask
 from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
 from runbook.services.common.rules.log import errors_among, recent_lines
-from runbook.services.marathon.apps import app_id, app_of
+from runbook.services.marathon.definitions import app_id, app_of
 from runbook.services.marathon.questions import answering_client, declared_instances
 from runbook.services.marathon.rules.daemon import MarathonDaemon
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon

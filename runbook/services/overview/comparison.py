@@ -19,10 +19,11 @@ from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connectio
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.writing import steps_by_host
 from runbook.services.docker import steps as docker
-from runbook.services.marathon import steps as marathon
-from runbook.services.mesos import slaves
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, flag_source
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.slave import rolling
 from runbook.services.mysql import steps as mysql
 from runbook.services.registry import steps as registry
 from runbook.services.registry import trust
@@ -111,15 +112,15 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
     if compared("zookeeper"):
         yield ComparedSection("1.2", (Area.ZOOKEEPER,), members)
     yield ComparedSection("2.1", (Area.MASTERS,), on("mesos_master", lambda host: mesos.install(site.on(host))))
-    for section, names in mesos.SECTIONS.items():
+    for section, names in master_steps.SECTIONS.items():
         yield ComparedSection(
-            section, (Area.MASTERS,), daemons("mesos_master", partial(mesos.master_settings, site, names=names))
+            section, (Area.MASTERS,), daemons("mesos_master", partial(master_steps.master_settings, site, names=names))
         )
-    yield ComparedSection("2.2.6", (Area.MASTERS,), daemons("mesos_master", partial(mesos.master_start, site)))
+    yield ComparedSection("2.2.6", (Area.MASTERS,), daemons("mesos_master", partial(master_steps.master_start, site)))
     yield ComparedSection("2.2.7", (), log_files)
     yield ComparedSection("3.1", (Area.SLAVES,), on("mesos_slave", lambda host: mesos.install(site.on(host))))
     if compared("mesos_slave"):
-        yield ComparedSection("3.2", (Area.SLAVES,), lambda: slaves.roll_out(site, having("mesos_slave")))
+        yield ComparedSection("3.2", (Area.SLAVES,), lambda: rolling.roll_out(site, having("mesos_slave")))
     if compared("marathon"):
         yield ComparedSection(
             "4.1", (Area.MARATHON,), on("marathon", lambda host: [marathon.install(site.on(host), needs_file=False)])

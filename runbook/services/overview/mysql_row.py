@@ -8,7 +8,7 @@ from runbook.causes import ClusterReading, Kind
 from runbook.errors import EndpointTimeout, SecretError, ServiceError
 from runbook.findings import Severity
 from runbook.secrets import mask_message
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.definitions import app_id
 from runbook.services.mysql.rules.clients import PASSWORD, ServerState, judge, published_port, server_state
 from runbook.services.mysql.rules.server import deployed
 from runbook.services.overview.parts import PartStatus

@@ -11,10 +11,10 @@ from runbook.causes import ClusterReading
 from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.findings import Severity
 from runbook.secrets import mask
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.apps.completeness import app_state
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.completeness import app_state
-from runbook.services.marathon.framework import FrameworkStanding
+from runbook.services.marathon.daemon.framework import FrameworkStanding
+from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
 from runbook.services.mesos.election import MasterView, judge_masters

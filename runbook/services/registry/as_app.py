@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import PurePosixPath
 
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.apps import App, image_of
+from runbook.services.marathon.definitions import App, image_of
 from runbook.services.registry.location import STORAGE
 from runbook.steps.images import repository
 

@@ -24,7 +24,7 @@ from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.common.systems import with_systemd
 from runbook.services.docker.steps import one_at_a_time
-from runbook.services.marathon.app_chapter import TITLE, ChapterWithApps
+from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, steps, trust
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.client import Registry

@@ -10,7 +10,7 @@ from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.flags import ZK_FILE, FlagSource
 from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.common.daemon.znodes import is_other, refusal_of_move
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.site import HostParameters, Role
 

@@ -16,10 +16,10 @@ from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.services.marathon import groups
-from runbook.services.marathon.checks import MarathonFramework
+from runbook.services.marathon.apps.deployments import ELECTION, follow
+from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import ELECTION, follow
-from runbook.services.marathon.fit import slaves_of
+from runbook.services.marathon.daemon.checks import MarathonFramework
 from runbook.site import Site
 from runbook.steps import api
 

@@ -12,15 +12,15 @@ from recorded_server import serving
 from recordings import LATER_VERDICTS
 
 from runbook import errors
-from runbook.services.marathon.apps import differences, dropped_fields, without_fields
+from runbook.services.marathon.apps.diagnose import explain_app
+from runbook.services.marathon.apps.validity import refusals
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import explain_app
+from runbook.services.marathon.definitions import differences, dropped_fields, without_fields
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.tables import apps_table, tasks_table
-from runbook.services.marathon.validity import refusals
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import flag_value
-from runbook.services.mesos.maintenance import MachineState
+from runbook.services.mesos.slave.maintenance import MachineState
 from runbook.site import HostParameters
 
 HOST = HostParameters.model_validate({"name": "node1", "address": "127.0.0.1", "roles": ["mesos_slave"]})

@@ -14,14 +14,14 @@ from programs import later_releases
 from recordings import LATER_VERDICTS
 
 from runbook.services.common.logs import find_milestones
-from runbook.services.marathon.checks import members_of
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
-from runbook.services.mesos.checks import Registrations
+from runbook.services.marathon.daemon.checks import members_of
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.flags import flag_value
 from runbook.services.mesos.log_lines import ELECTION
-from runbook.services.mesos.maintenance import MachineMode, MachineState, MaintenanceMode
+from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.maintenance import MachineMode, MachineState, MaintenanceMode
 from runbook.site import Site
 
 

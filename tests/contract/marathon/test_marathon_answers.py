@@ -12,12 +12,12 @@ from recorded_server import serving
 
 from runbook import errors
 from runbook.pages.board.readers import event_of
-from runbook.services.marathon.apps import differences
+from runbook.services.marathon.apps.diagnose import explain_app
+from runbook.services.marathon.apps.validity import require_valid
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import explain_app
+from runbook.services.marathon.definitions import differences
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.tables import apps_table, tasks_table
-from runbook.services.marathon.validity import require_valid
 
 Json = dict[str, Any]
 Serve = Callable[..., Marathon]

@@ -14,10 +14,10 @@ from marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
 
 from runbook._util.concurrency import poll
 from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, RequestMalformed
-from runbook.services.marathon import deployments
-from runbook.services.marathon.checks import StoredState
+from runbook.services.marathon.apps import deployments
+from runbook.services.marathon.apps.deployments import Progress, follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import Progress, follow
+from runbook.services.marathon.daemon.checks import StoredState
 from runbook.services.marathon.tables import apps_table, tasks_table
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.tables import slaves_table

@@ -23,8 +23,8 @@ from chapters import changed, recording
 
 from rehearsal import Lab
 from runbook._util.hashing import file_sha256, sha256
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.services.mysql import steps
 from runbook.services.mysql.chapter import MySql
 from runbook.site import Site

@@ -21,8 +21,8 @@ from runbook.export import run
 from runbook.export.model import SANDBOX
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
+from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import follow
 from runbook.site import Site
 from runbook.site.source import ParameterFile
 

@@ -32,7 +32,7 @@ from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
 from runbook.remote.hosts import Hosts
 from runbook.services.common.http.client import Answer
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
 

@@ -32,7 +32,8 @@ from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.common.rules.guarded import refused_start
 from runbook.services.docker.rules.network import CHAINS_GONE
 from runbook.services.docker.rules.published import blocked
-from runbook.services.marathon import restore_guard, task_failures
+from runbook.services.marathon import task_failures
+from runbook.services.marathon.daemon import restore_guard
 from runbook.services.marathon.rules.daemon import MarathonDaemon
 from runbook.services.mesos.rules.daemons import MasterDaemon
 from runbook.services.mesos.steps import UpgradeOrder

@@ -21,8 +21,9 @@ from runbook.operations.move_registry import MoveRegistry
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.connection import Gateway
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site

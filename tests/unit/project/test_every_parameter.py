@@ -39,9 +39,9 @@ from runbook.rollout.locks import ensemble_lock
 from runbook.secrets import Secret
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.drills import why_off
-from runbook.services.marathon.apps import app_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.chapter import MesosMasters
+from runbook.services.marathon.definitions import app_of
+from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.overview import Overview, preflight
 from runbook.services.registry.certificate import Certificate

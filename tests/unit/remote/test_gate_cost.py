@@ -17,9 +17,9 @@ from runbook.remote.gates.dialog import answer_html
 from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.gates.tasks import app_of, without_listings
 from runbook.services.docker.workload import Workload
-from runbook.services.mesos.forecast import Forecast
 from runbook.services.mesos.model import TaskRecord
-from runbook.services.mesos.slaves import gated
+from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.steps import gated
 from runbook.steps import Service
 
 UUID = "6d8339da-0193-48a8-ad63-b551401e0124"

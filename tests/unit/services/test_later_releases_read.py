@@ -25,15 +25,16 @@ from runbook.pages.board.readers import event_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.marathon import checks, steps
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.mesos import forecast
+from runbook.services.marathon.daemon import checks, steps
 from runbook.services.mesos import steps as mesos
-from runbook.services.mesos.checks import Registrations
-from runbook.services.mesos.maintenance import MachineState
 from runbook.services.mesos.model import SlaveDrain, SlaveRecord
-from runbook.services.mesos.packaging import SlavePackaging
-from runbook.services.mesos.reset import EndLeftoverTasks
+from runbook.services.mesos.slave import forecast
+from runbook.services.mesos.slave import steps as slave_steps
+from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.maintenance import MachineState
+from runbook.services.mesos.slave.packaging import SlavePackaging
+from runbook.services.mesos.slave.reset import EndLeftoverTasks
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.syslog import steps as syslog
 
@@ -59,7 +60,7 @@ def test_the_packaging_follows_from_the_version_unless_it_is_given(parameters: s
 
 def test_no_step_uses_the_files_that_apaches_slave_ignores(monkeypatch: pytest.MonkeyPatch) -> None:
     host = APACHE.hosts[0]
-    service = mesos.slave_service(APACHE, host)
+    service = slave_steps.slave_service(APACHE, host)
     all_steps = *first_settings(APACHE, mesos.SLAVE), *mesos.drift(APACHE, new(APACHE, mesos.SLAVE)), service
     asked = [fact for step in all_steps for fact in step.needed_facts]
     model, answer_of = MesosHost().daemon(mesos.SLAVE).register("a-S0", "/tmp/mesos"), MesosHost.answer

@@ -19,11 +19,11 @@ from runbook.operations.backup.znodes.tree import parsed
 from runbook.remote.engine.step import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
-from runbook.services.marathon import steps as marathon
-from runbook.services.marathon.apps import differences, dropped_fields, without_fields
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.mesos.chapter import MesosMasters
+from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.definitions import differences, dropped_fields, without_fields
 from runbook.services.mesos.flags import MASTER
+from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
 
 PAYLOADS = Path(__file__).parents[2] / "payloads" / "later-stack"

@@ -18,13 +18,13 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common import logs
-from runbook.services.marathon import stalls
-from runbook.services.mesos.chapter import MesosMasters
-from runbook.services.mesos.checks import Registrations, catching_up
+from runbook.services.marathon.daemon import stalls
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import MASTER, SLAVE, directories
 from runbook.services.mesos.log_lines import DESTROYED
-from runbook.services.mesos.slaves import registration
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.master.checks import catching_up
+from runbook.services.mesos.slave.checks import Registrations, registration
 from runbook.steps.services import started_at
 
 SITE = site(1, 1, "mesos: {master: {allow_even: true}}")

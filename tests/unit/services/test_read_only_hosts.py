@@ -18,7 +18,7 @@ from runbook.rollout.resuming.scope import Scope
 from runbook.services.common.rules.daemon import ROLLOUT
 from runbook.services.common.systems import require_systemd
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.guards import require_quorum_of_read_only
+from runbook.services.mesos.master.guards import require_quorum_of_read_only
 from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.running import RunningMember, refuse_partial_list
 from runbook.site import Site

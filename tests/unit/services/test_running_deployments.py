@@ -11,8 +11,8 @@ from marathon_answers import JETTY
 
 from runbook.remote.engine.step import Change
 from runbook.services.common.deployments import CLAIM, none_runs
-from runbook.services.marathon import steps as marathon
-from runbook.services.mesos.guards import MasterGuard
+from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.mesos.master.guards import MasterGuard
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.steps import Service
 

@@ -38,10 +38,12 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker import steps as docker
 from runbook.services.guarding.step import JudgedStep
-from runbook.services.marathon import steps as marathon
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.checks import Instances
+from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.mesos import steps as mesos
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.mysql import data_version
 from runbook.services.overview.rules.versions import packages
 from runbook.services.registry import steps as registry
@@ -327,7 +329,7 @@ def may_replace(described: Site, name: str) -> CheckOutcome:
 def may_start(described: Site, name: str) -> CheckOutcome:
     (member,) = (member for member in described.hosts if member.name == name)
     is_slave = "mesos_slave" in member.roles
-    step = mesos.slave_service(described, member) if is_slave else mesos.master_service(described)
+    step = slave_steps.slave_service(described, member) if is_slave else master_steps.master_service(described)
     return step.preconditions(name, RESTART)[0].probe()
 
 

@@ -22,7 +22,7 @@ from runbook.cli import main
 from runbook.errors import ParameterError, Problem
 from runbook.remote.hosts import Hosts
 from runbook.rollout.notebooks import Notebook, choose
-from runbook.services.marathon.apps import app_from_file
+from runbook.services.marathon.definitions import app_from_file
 from runbook.site import GATES, Site
 
 PRODUCTION = Path(__file__).parents[3] / "parameters" / "production.yml"

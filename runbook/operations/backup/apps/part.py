@@ -34,7 +34,12 @@ from runbook.remote.engine.step import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.apps import (
+from runbook.services.marathon.apps.completeness import is_complete, with_known_health
+from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
+from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
+from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.client import Json, Marathon
+from runbook.services.marathon.definitions import (
     STATE,
     App,
     app_id,
@@ -43,12 +48,7 @@ from runbook.services.marathon.apps import (
     field_values,
     without_fields,
 )
-from runbook.services.marathon.client import Json, Marathon
-from runbook.services.marathon.completeness import is_complete, with_known_health
-from runbook.services.marathon.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.own_apps import NAMED, dependency_runs
-from runbook.services.marathon.shared_data import DataWriters
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 

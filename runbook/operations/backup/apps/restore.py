@@ -18,8 +18,14 @@ from runbook.errors import (
 )
 from runbook.events import Note, emit_note
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.app_data import MOVE_DATA, AppTransition
-from runbook.services.marathon.apps import (
+from runbook.services.marathon.apps.completeness import is_rolled_out
+from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
+from runbook.services.marathon.apps.deployments import CHANGE, DELETE, only_scales
+from runbook.services.marathon.apps.own_apps import NAMED
+from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.validity import refusals
+from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import (
     App,
     differences,
     image_of,
@@ -28,12 +34,6 @@ from runbook.services.marathon.apps import (
     update_of,
     without_fields,
 )
-from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import is_rolled_out
-from runbook.services.marathon.deployments import CHANGE, DELETE, only_scales
-from runbook.services.marathon.own_apps import NAMED
-from runbook.services.marathon.shared_data import DataWriters
-from runbook.services.marathon.validity import refusals
 from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import manifest_tree, stored_blobs
 from runbook.services.registry.names import ImageName

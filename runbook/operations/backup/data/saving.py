@@ -12,8 +12,8 @@ from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked
 from runbook.operations.backup.data.directory import AppDirectory, objection_to
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
-from runbook.services.marathon.apps import App, tied_to
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.places import directories_of

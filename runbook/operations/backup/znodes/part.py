@@ -42,14 +42,14 @@ from runbook.services.common.daemon.containers import daemon_containers, own_pro
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.zookeeper_session import digests_of, read_children, session_of
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.restore_guard import (
+from runbook.services.marathon.daemon.restore_guard import (
     DROP_IN,
     UNFINISHED,
     AllowStartAfterRestore,
     BlockStartForRestore,
     state_is_whole,
 )
-from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
 from runbook.site import HostParameters

@@ -1,6 +1,6 @@
 """A packaging: the places from which a daemon gets its flags and variables, and how the runbook writes them there.
 
-`FlagSource` is the base of the start scripts of packages: see mesos/wrapper.py and marathon/packagings.py.
+`FlagSource` is the base of the start scripts of packages: see mesos/wrapper.py and marathon/daemon/packagings.py.
 `ForeignUnit` stands in for one of them on a host whose unit does not run that script.
 """
 

@@ -18,9 +18,10 @@ from runbook.facts.logs import LogEnd
 from runbook.findings import Finding, Severity
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
-from runbook.services.marathon import diagnose, task_failures, waiting
-from runbook.services.marathon.apps import app_id
-from runbook.services.marathon.completeness import app_state, is_rolled_out, task_counts
+from runbook.services.marathon import task_failures
+from runbook.services.marathon.apps import diagnose, waiting
+from runbook.services.marathon.apps.completeness import app_state, is_rolled_out, task_counts
+from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.questions import (
     capacity,
@@ -33,7 +34,7 @@ from runbook.services.marathon.questions import (
 )
 from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.questions import slave_hosts
-from runbook.services.mesos.sandbox import output_file
+from runbook.services.mesos.slave.sandbox import output_file
 from runbook.site.app_chapters import own_apps
 
 RECENT = 300.0

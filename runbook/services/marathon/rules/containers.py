@@ -15,7 +15,7 @@ from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.questions import leader_state, slave_hosts
-from runbook.services.mesos.slave_tasks import latest_runs
+from runbook.services.mesos.slave.tasks import latest_runs
 from runbook.steps.containers import TASK_PREFIX
 
 SETTLED = 60.0

@@ -7,7 +7,7 @@ from typing import ClassVar
 from runbook.causes import Area, KnownCause
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import rules_of
-from runbook.services.marathon import restore_guard, steps
+from runbook.services.marathon.daemon import restore_guard, steps
 from runbook.steps.services import Guard
 
 RESTORING = KnownCause(

@@ -18,12 +18,12 @@ from runbook.services.common.daemon.spellings import why_peers_miss
 from runbook.services.common.rules.log import log_rule, recent_lines
 from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.framework import FrameworkStanding
-from runbook.services.marathon.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
+from runbook.services.marathon.daemon.framework import FrameworkStanding
+from runbook.services.marathon.daemon.log_causes import FRAMEWORK_REMOVED, OF_MARATHON
+from runbook.services.marathon.daemon.stalls import has_stalled
+from runbook.services.marathon.daemon.steps import flag_source
 from runbook.services.marathon.questions import instance_views, joined
 from runbook.services.marathon.rules.daemon import MarathonDaemon
-from runbook.services.marathon.stalls import has_stalled
-from runbook.services.marathon.steps import flag_source
 from runbook.services.mesos.log_causes import ANSWERS_LOST, LOG, STATUS, apply
 from runbook.services.mesos.questions import leader_state, leading
 from runbook.services.mesos.rules.daemons import MasterDaemon

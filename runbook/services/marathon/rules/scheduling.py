@@ -10,12 +10,12 @@ from runbook._util.wording import first, plural
 from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule
 from runbook.causes.thresholds import Thresholds, share_of
 from runbook.findings import Finding, Severity
-from runbook.services.marathon.apps import app_of_task
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.stranded import STRANDED, stranded_tasks
+from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import instance_views, listed_apps
 from runbook.services.marathon.rules.apps import SANDBOXES, last_failure
-from runbook.services.marathon.stranded import STRANDED, stranded_tasks
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.model import FAILED, MesosAmounts, SlaveRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts

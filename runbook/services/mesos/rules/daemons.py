@@ -6,10 +6,11 @@ from runbook.causes import Area
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.shared import rules_of
-from runbook.services.mesos.checks import has_replica
 from runbook.services.mesos.flags import MASTER, directories
+from runbook.services.mesos.master.checks import has_replica
+from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.questions import is_down
-from runbook.services.mesos.steps import master_service, slave_service
+from runbook.services.mesos.slave.steps import slave_service
 from runbook.steps.services import Guard
 
 

@@ -33,7 +33,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.presence import failed_tunnel
 from runbook.services.common.rules.network import BLOCKED
 from runbook.services.docker.rules.published import blocked, suspended
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.definitions import app_id
 from runbook.services.mysql.client import ANSWER_TIMEOUT, Account, MySqlServer, MySqlSession
 from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.rules.messages import LOG

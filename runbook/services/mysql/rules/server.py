@@ -19,7 +19,7 @@ from runbook.findings import Finding
 from runbook.secrets import mask
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.docker.rules.messages import OF_IMAGES
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.host import MySqlContainer

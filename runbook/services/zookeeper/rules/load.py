@@ -13,7 +13,7 @@ from runbook.causes import Area, ClusterReading, Kind, KnownCause, cluster_rule,
 from runbook.causes.thresholds import share_of
 from runbook.facts import HostFacts
 from runbook.findings import Finding, Severity
-from runbook.services.marathon.checks import StoredState
+from runbook.services.marathon.daemon.checks import StoredState
 from runbook.services.zookeeper.questions import ensemble, member_loads
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.rules.log_causes import TOO_MANY_CONNECTIONS

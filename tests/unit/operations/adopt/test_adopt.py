@@ -35,7 +35,7 @@ from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.secrets import references
-from runbook.services.marathon.apps import differences
+from runbook.services.marathon.definitions import differences
 from runbook.services.overview.comparison import compared_sections
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.site import Site

@@ -11,8 +11,8 @@ from marathon_answers import in_11, in_15
 
 from runbook.operations.adopt import writing
 from runbook.operations.adopt.apps import adopted, definition_of
-from runbook.services.marathon.apps import App, app_of, differences
-from runbook.services.marathon.temporary import COMMAND, LABELS
+from runbook.services.marathon.apps.temporary import COMMAND, LABELS
+from runbook.services.marathon.definitions import App, app_of, differences
 from runbook.site import Site
 
 SITE = {"name": "mine", "hosts": [{"name": "a", "address": "192.0.2.1", "roles": ["docker"]}]}

@@ -14,7 +14,7 @@ from runbook.errors import ParameterError
 from runbook.findings import Severity
 from runbook.operations.adopt import writing
 from runbook.operations.adopt.apps import adopted
-from runbook.services.marathon.apps import App, body_of, differences, update_of
+from runbook.services.marathon.definitions import App, body_of, differences, update_of
 from runbook.services.mysql import restart, steps
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account

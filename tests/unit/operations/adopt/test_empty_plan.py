@@ -32,7 +32,8 @@ from runbook.services.common import zookeeper_session
 from runbook.services.common.http.client import Endpoint
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.steps import settings

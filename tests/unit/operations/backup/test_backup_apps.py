@@ -22,8 +22,8 @@ from runbook.operations.backup.mesos import MesosSettings
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
 from runbook.remote.hosts import Hosts
+from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import DeployedApp
 from runbook.services.registry import Registry
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store

@@ -42,8 +42,8 @@ from runbook.remote.presence import Presence
 from runbook.remote.ssh import routed_kazoo
 from runbook.secrets import Secret
 from runbook.services.common.zookeeper_session import session
-from runbook.services.marathon import restore_guard, steps
 from runbook.services.marathon.chapter import MarathonChapter
+from runbook.services.marathon.daemon import restore_guard, steps
 from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper import process
 from runbook.site import Site

@@ -22,7 +22,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.engine.step import Change, Step
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps as docker
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import steps as mesos
 from runbook.services.overview.checks import _software
 from runbook.services.overview.host_report import HostReport

@@ -23,9 +23,9 @@ from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.mesos.checks import masters_of
-from runbook.services.mesos.forecast import Forecast
-from runbook.services.mesos.maintenance import MaintenanceMode, is_idle
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.maintenance import MaintenanceMode, is_idle
 from runbook.steps import api
 
 NODE3 = SITE.hosts[2]

@@ -19,7 +19,7 @@ from runbook.operations.drain import command, quorums
 from runbook.operations.drain.command import command_lock, run_command
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Status
-from runbook.services.mesos.checks import MasterEnsemble
+from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble
 
 Event = dict[str, Any]

@@ -10,7 +10,7 @@ from marathon_answers import in_11, task
 from mesos_payloads import payload
 
 from runbook.operations.drain.placement import DrainForecast, Effect
-from runbook.services.mesos.checks import Registrations
+from runbook.services.mesos.slave.checks import Registrations
 
 ADDRESSES = {f"node{number}": f"198.51.100.1{number}:5051" for number in (1, 2, 3)}
 MOVES, RESTARTS, STOPS = Effect

@@ -21,7 +21,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateAnswer
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
-from runbook.services.marathon import stalls
+from runbook.services.marathon.daemon import stalls
 from runbook.services.mesos.client import MesosMaster
 
 BEFORE = ClusterSnapshot(

@@ -18,8 +18,8 @@ from runbook.operations.members.transition import Transition
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.mesos.client import Masters
-from runbook.services.mesos.maintenance import MachineState
 from runbook.services.mesos.model import SlaveRecord
+from runbook.services.mesos.slave.maintenance import MachineState
 from runbook.services.mesos.workload import MesosWorkload
 
 Remove = Callable[[Printed], None]

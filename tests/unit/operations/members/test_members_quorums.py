@@ -33,9 +33,9 @@ from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.checks import MasterEnsemble
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.election import Election, MasterView
+from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr

@@ -45,7 +45,8 @@ from runbook.services.docker.steps import DockerPackage, DockerService
 from runbook.services.guarding.daemons import rules_of
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.rules.daemon import MarathonDaemon
-from runbook.services.mesos.chapter import MesosMasters, MesosSlaves
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.overview import checks as preflight_checks
 from runbook.services.overview.host_report import HostReport
 from runbook.services.zookeeper import steps as zookeeper

@@ -27,11 +27,12 @@ from runbook.remote.ssh import routes
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.common.daemon.writing import RefusedSettings, edits_for, refusals, seen_from, write
-from runbook.services.marathon import steps as marathon
-from runbook.services.marathon.checks import other_settings
+from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.daemon.checks import other_settings
 from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_differences, master_flags
-from runbook.services.mesos.forecast import forecast_host
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.slave.forecast import forecast_host
 from runbook.site import Site
 from runbook.steps import Absent, Directory, File
 
@@ -255,7 +256,7 @@ def restart(declared: dict[str, object], files: dict[str, str] | None = None) ->
     host = start(install_mesos(ModelHost(), MASTER, {"quorum": "2", **(files or {})}, {"ZK": URL}), MASTER)
     flags = read(parameters, MASTER, host)
     edits = edits_for(flags.declared, flags)
-    return host.plan(mesos.master_service(parameters, edits=edits), *(edit.path for edit in edits))
+    return host.plan(master_steps.master_service(parameters, edits=edits), *(edit.path for edit in edits))
 
 
 @pytest.mark.parametrize(
@@ -279,7 +280,7 @@ def test_a_change_of_identity_is_refused_unless_the_daemon_is_new() -> None:
 def test_a_restart_does_not_activate_the_work_dir_of_somebody_else() -> None:
     host = start(install_mesos(ModelHost(), MASTER, {"quorum": "2", "work_dir": "/a"}, {"ZK": URL}), MASTER)
     with pytest.raises(StepFailed, match=r"work_dir: /a -> /b .* is refused"):
-        host.write("/etc/mesos-master/work_dir", "/b\n").plan(mesos.master_service(site()))
+        host.write("/etc/mesos-master/work_dir", "/b\n").plan(master_steps.master_service(site()))
 
 
 def test_a_master_may_move_to_the_work_dir_of_the_parameters_if_that_has_a_replica() -> None:
@@ -287,8 +288,8 @@ def test_a_master_may_move_to_the_work_dir_of_the_parameters_if_that_has_a_repli
     host = start(install_mesos(ModelHost(), MASTER, {"quorum": "2", "work_dir": "/a"}, {"ZK": URL}), MASTER)
     host.write("/etc/mesos-master/work_dir", f"{desired}\n")
     with pytest.raises(StepFailed, match=r"work_dir: /a -> .* is refused"):
-        host.plan(mesos.master_service(site()))
-    assert host.mkdir(f"{desired}/replicated_log").plan(mesos.master_service(site())).actions == ("restart",)
+        host.plan(master_steps.master_service(site()))
+    assert host.mkdir(f"{desired}/replicated_log").plan(master_steps.master_service(site())).actions == ("restart",)
 
 
 def test_a_disabled_marathon_keeps_its_identity() -> None:
@@ -304,7 +305,7 @@ def test_null_removes_a_flag_under_both_its_names() -> None:
 
 def test_no_declared_flag_is_written_if_its_restart_is_refused(fleet: Fleet, tmp_path: Path) -> None:
     parameters, flag = declaring(MASTER, {"roles": "web"}), tmp_path / "roles"
-    daemon = mesos.master_service(parameters, edits=[Edit("roles", "web", str(flag))])
+    daemon = master_steps.master_service(parameters, edits=[Edit("roles", "web", str(flag))])
     refused = [File(str(flag), "web\n"), RefusedSettings(MASTER, "it would not start", "repair it"), daemon]
     with fleet.hosts(Mode.APPLY) as hosts, pytest.raises(ApplyFailed, match="it would not start"):
         hosts.only("node1").apply(refused)

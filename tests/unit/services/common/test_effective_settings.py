@@ -35,10 +35,11 @@ from runbook.services.common.daemon.flags import DROP, Flags, OwnUnit
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.common.daemon.writing import RefusedSettings, seen_from
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
-from runbook.services.mesos.forecast import forecast_host
-from runbook.services.mesos.steps import master_service, slave_service
+from runbook.services.mesos.master.steps import master_service
+from runbook.services.mesos.slave.forecast import forecast_host
+from runbook.services.mesos.slave.steps import slave_service
 
 SITE = site()
 NODE = SITE.hosts[0]

@@ -13,7 +13,7 @@ from model_host import ModelHost
 from runbook.errors import StepFailed
 from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, flag_source
 
 MESOS = FlagDirectory(flag_source(MASTER))

@@ -14,9 +14,10 @@ from runbook.facts.units import ManagerEnvironment
 from runbook.remote.engine.step import Change
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
 from runbook.services.common.daemon.steps import PackagedDaemon
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
-from runbook.services.mesos.steps import master_service, slave_service
+from runbook.services.mesos.master.steps import master_service
+from runbook.services.mesos.slave.steps import slave_service
 
 
 @dataclass(frozen=True)

@@ -14,9 +14,9 @@ from runbook.facts.units import SystemdVersion
 from runbook.services.common.daemon.flags import ACTIVATE, ZK_FILE, Flags, ForeignFlags
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.writing import RefusedSettings
-from runbook.services.marathon import steps as marathon
+from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
-from runbook.services.mesos.steps import slave_service
+from runbook.services.mesos.slave.steps import slave_service
 
 SITE = site()
 NODE = SITE.hosts[0]

@@ -22,9 +22,9 @@ from runbook.services.common.daemon import addresses, znodes
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.common.daemon.writing import RefusedSettings, steps_by_host
-from runbook.services.marathon import steps as marathon
-from runbook.services.marathon.checks import Instances
 from runbook.services.marathon.client import InstanceView
+from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.zookeeper.connection import connection_steps
 

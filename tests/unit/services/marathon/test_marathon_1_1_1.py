@@ -19,13 +19,14 @@ from runbook.errors import AppInvalid, ApplyFailed, GateRefused, StepFailed
 from runbook.pages.board import actions
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
-from runbook.services.marathon import groups, stalls
-from runbook.services.marathon.apps import differences, update_of
+from runbook.services.marathon import groups
+from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
+from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp, _progress_of
+from runbook.services.marathon.apps.diagnose import STUCK, explain, explain_app
+from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.completeness import is_rolled_out, with_known_health
-from runbook.services.marathon.deployments import DeployedApp, ScaledApp, _progress_of
-from runbook.services.marathon.diagnose import STUCK, explain, explain_app
-from runbook.services.marathon.validity import require_free_id
+from runbook.services.marathon.daemon import stalls
+from runbook.services.marathon.definitions import differences, update_of
 from runbook.site import Site
 from runbook.steps import api
 

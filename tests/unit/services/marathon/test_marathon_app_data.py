@@ -16,10 +16,10 @@ from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.host_data import data_volumes
-from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL, AppTransition, SharedVolume
-from runbook.services.marathon.apps import App, tied_to
+from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL, AppTransition, SharedVolume
+from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, NamedAppStep, ScaledApp
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import AbsentApp, DeployedApp, NamedAppStep, ScaledApp
+from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.model import DEFINITION
 from runbook.site import Site
 from runbook.steps.api import ApiStep

@@ -12,7 +12,7 @@ from marathon_answers import in_11, in_15
 
 from runbook.errors import AppInvalid, ParameterError, SecretError
 from runbook.secrets import Secret
-from runbook.services.marathon.apps import (
+from runbook.services.marathon.definitions import (
     ANYTHING,
     RECORDED,
     STATE,

@@ -10,11 +10,11 @@ import pytest
 from marathon_answers import task
 
 from runbook.operations.drain.placement import DrainForecast, Effect
-from runbook.services.marathon.capacity import ClusterCapacity, Shortage
+from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage
+from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.room import Room
-from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.slave.checks import Registrations
 
 Json = dict[str, Any]
 UNIQUE = [["hostname", "UNIQUE"]]

@@ -22,9 +22,9 @@ from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Status, Verdict
 from runbook.remote.results import ApplyResult
 from runbook.rollout.resuming import scope
+from runbook.services.marathon.apps.recovery import CrashDrill
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.checks import Instances, MarathonFramework
-from runbook.services.marathon.recovery import CrashDrill
+from runbook.services.marathon.daemon.checks import Instances, MarathonFramework
 from runbook.services.mesos.model import ClusterState
 from runbook.site.schema import ImprovementParameters
 

@@ -28,9 +28,9 @@ from runbook.outcomes import Outcome
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
-from runbook.services.marathon import deployments
+from runbook.services.marathon.apps import deployments
+from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, Progress, ScaledApp, follow
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import AbsentApp, DeployedApp, Progress, ScaledApp, follow
 from runbook.site import ApprovalParameters, Site
 
 Json = dict[str, Any]

@@ -14,9 +14,9 @@ from runbook.causes import Area, logged
 from runbook.causes.catalogue import causes_of
 from runbook.errors import AppLocked, NoLeader, ServiceError
 from runbook.findings import Finding
+from runbook.services.marathon.apps.diagnose import explain, explain_lock
+from runbook.services.marathon.apps.fit import fit_table, host_ports
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import explain, explain_lock
-from runbook.services.marathon.fit import fit_table, host_ports
 from runbook.services.mesos.tables import slaves_table
 
 Json = dict[str, Any]
@@ -307,7 +307,7 @@ LOCKED = AppLocked("App is locked (locked by d1)", "wait", deployments=("d1",))
 
 
 def test_a_lock_is_explained_by_its_deployment(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runbook.services.marathon.rollback.rollback_transitions", lambda *_: [])
+    monkeypatch.setattr("runbook.services.marathon.apps.rollback.rollback_transitions", lambda *_: [])
     explained = explain_lock(Locking(), LOCKED, no_slaves)
     assert f"d1 since {VERSION}, step 1/2: ScaleApplication of /hello, StartPod of /pod" in explained.message
     assert "or roll the deployment back in `runbook board`" in explained.message

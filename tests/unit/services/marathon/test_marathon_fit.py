@@ -9,10 +9,10 @@ import pandas as pd
 import pytest
 
 from runbook.pages.board.readers import reason_to_wait
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.diagnose import explain
+from runbook.services.marathon.apps.fit import as_capacity, fit_table
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.diagnose import explain
-from runbook.services.marathon.fit import as_capacity, fit_table
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import slaves_table
 

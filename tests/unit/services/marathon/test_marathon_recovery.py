@@ -14,8 +14,8 @@ from marathon_answers import in_11, task
 from mesos_site import site
 
 from runbook.errors import StepFailed
-from runbook.services.marathon.recovery import CrashDrill, HostLosses
-from runbook.services.mesos.checks import Registrations
+from runbook.services.marathon.apps.recovery import CrashDrill, HostLosses
+from runbook.services.mesos.slave.checks import Registrations
 
 Json = dict[str, Any]
 

@@ -18,13 +18,13 @@ from runbook.operations.backup.apps.restore import AppPlanner, SavedApp
 from runbook.pages.board.actions import Restart, RollBack, Scale
 from runbook.remote.engine.step import Change
 from runbook.remote.modes import Mode, Status
-from runbook.services.marathon import shared_data
-from runbook.services.marathon.app_data import MOVE_DATA, RESTART_STATEFUL
+from runbook.services.marathon.apps import shared_data
+from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL
+from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp
+from runbook.services.marathon.apps.images import guard_replacement
+from runbook.services.marathon.apps.own_apps import dependency_runs
+from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import DeployedApp, ScaledApp
-from runbook.services.marathon.images import guard_replacement
-from runbook.services.marathon.own_apps import dependency_runs
-from runbook.services.marathon.rollback import rollback_hint
 from runbook.site import Site
 from runbook.steps import images
 

@@ -14,8 +14,8 @@ from runbook.errors import ParameterError, StepFailed
 from runbook.facts.logs import LogLines, MatchingLines
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.steps import ConfiguredDaemon
-from runbook.services.marathon import steps
-from runbook.services.marathon.steps import CONF
+from runbook.services.marathon.daemon import steps
+from runbook.services.marathon.daemon.steps import CONF
 from runbook.site import Site
 from runbook.steps import Absent, Directory, File, Lines
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from runbook.services.marathon.apps import differences
-from runbook.services.marathon.validity import refusals
+from runbook.services.marathon.apps.validity import refusals
+from runbook.services.marathon.definitions import differences
 
 Json = dict[str, Any]
 RECORDED = Path(__file__).parents[3] / "payloads" / "marathon-1.1.1" / "verdicts.jsonl"

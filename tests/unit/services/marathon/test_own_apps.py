@@ -40,11 +40,11 @@ from runbook.rollout.resuming.attempts import Resumption
 from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.left_out import apps_left_out
 from runbook.services.docker.chapter import DockerHosts
-from runbook.services.marathon import temporary
-from runbook.services.marathon.apps import body_of, differences, update_of
+from runbook.services.marathon.apps import temporary
+from runbook.services.marathon.apps.fit import as_capacity
+from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.fit import as_capacity
-from runbook.services.marathon.room import Room
+from runbook.services.marathon.definitions import body_of, differences, update_of
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.chapter import MySql
 from runbook.services.registry.chapter import RegistryChapter
@@ -111,7 +111,7 @@ def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
     keep_notes_in_memory(monkeypatch)
     monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
-    monkeypatch.setattr("runbook.services.marathon.own_apps.slaves_of", lambda site: slaves(100))
+    monkeypatch.setattr("runbook.services.marathon.apps.own_apps.slaves_of", lambda site: slaves(100))
     monkeypatch.setattr(temporary, "slaves_of", lambda site: slaves(1000))
     monkeypatch.setattr(DockerHosts, "_diagnose", lambda *_: None)
     with marathon_site() as (site, fake):

@@ -33,20 +33,20 @@ from runbook.services.common.machines import MachineReport
 from runbook.services.common.rules import starting
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.marathon import questions as marathon
-from runbook.services.marathon import restore_guard
-from runbook.services.marathon.capacity import ClusterCapacity
-from runbook.services.marathon.checks import Instances, MarathonMember, _misled
+from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.stranded import STRANDED
 from runbook.services.marathon.client import InstanceView
+from runbook.services.marathon.daemon import restore_guard
+from runbook.services.marathon.daemon.checks import Instances, MarathonMember, _misled
 from runbook.services.marathon.rules import apps as app_rules
 from runbook.services.marathon.rules import containers, instances, scheduling
 from runbook.services.marathon.rules.daemon import MarathonDaemon
-from runbook.services.marathon.stranded import STRANDED
 from runbook.services.mesos import questions as mesos
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import logs, masters, settings, slaves
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
-from runbook.services.mesos.slave_tasks import ended_tasks
+from runbook.services.mesos.slave.tasks import ended_tasks
 from runbook.services.overview.rules import versions
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Site

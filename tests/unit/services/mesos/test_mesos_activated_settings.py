@@ -13,11 +13,11 @@ from model_host import ModelHost
 from model_mesos import MesosHost
 
 from runbook.remote.modes import Mode
-from runbook.services.mesos.forecast import Forecast, forecast_host
+from runbook.services.mesos.master.steps import master_service
+from runbook.services.mesos.master.weights import ignored_weights
 from runbook.services.mesos.model import TaskRecord
-from runbook.services.mesos.slaves import start_steps
-from runbook.services.mesos.steps import master_service
-from runbook.services.mesos.weights import ignored_weights
+from runbook.services.mesos.slave.forecast import Forecast, forecast_host
+from runbook.services.mesos.slave.steps import start_steps
 
 
 @pytest.mark.parametrize(

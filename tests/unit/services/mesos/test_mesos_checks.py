@@ -12,8 +12,9 @@ from mesos_site import site
 
 from runbook.errors import EndpointUnreachable, NoLeader, RunbookError
 from runbook.services.common.precautions import KEEP_QUORUM
-from runbook.services.mesos.checks import MasterEnsemble, Registrations
 from runbook.services.mesos.election import Election, MasterView
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.checks import Registrations
 
 DOWN = EndpointUnreachable("mesos-master on node1: Connection refused", "check that the service runs")
 ADDRESSES = {f"node{number}": f"127.0.0.1:1505{number - 1}" for number in (1, 2, 3)}

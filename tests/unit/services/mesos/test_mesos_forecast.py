@@ -18,10 +18,10 @@ from runbook.facts.logs import JournalLines, MatchingLines
 from runbook.facts.processes import Environments
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.flags import SLAVE, slave_flags
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast, forecast_host, table
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.slave_tasks import live_tasks
+from runbook.services.mesos.slave.forecast import ENDED_TASKS, Forecast, forecast_host, table
+from runbook.services.mesos.slave.tasks import live_tasks
 from runbook.site import Site
 
 SITE = site()

@@ -28,14 +28,20 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
 from runbook.services.common.daemon.configured import in_place
-from runbook.services.mesos import guards, slaves, steps
-from runbook.services.mesos.checks import MasterEnsemble, Registrations, catching_up
+from runbook.services.mesos import configuration, steps
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
-from runbook.services.mesos.forecast import ENDED_TASKS, Forecast
+from runbook.services.mesos.master import guards as master_guards
+from runbook.services.mesos.master import steps as master_steps
+from runbook.services.mesos.master.checks import MasterEnsemble, catching_up
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.reset import EndLeftoverTasks, latest_path
-from runbook.services.mesos.slave_info import Incompatibility
-from runbook.services.mesos.slave_tasks import live_tasks
+from runbook.services.mesos.slave import guards
+from runbook.services.mesos.slave import rolling as slaves
+from runbook.services.mesos.slave import steps as slave_steps
+from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.forecast import ENDED_TASKS, Forecast
+from runbook.services.mesos.slave.info import Incompatibility
+from runbook.services.mesos.slave.reset import EndLeftoverTasks, latest_path
+from runbook.services.mesos.slave.tasks import live_tasks
 from runbook.steps import Absent, File
 
 SITE = site()
@@ -106,7 +112,7 @@ def test_restart_stop_and_drain_count_only_masters_that_are_known_to_vote(
     models[host] = log
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: masters(2, 2, 2))
     monkeypatch.setattr(quorums, "takes_part", lambda *_: CheckOutcome(True, ""))
-    guard = guards.MasterGuard(SITE, lambda _: ())
+    guard = master_guards.MasterGuard(SITE, lambda _: ())
     drained = quorums.can_do_without(SITE, SITE.hosts[2].model_copy(update={"roles": ("mesos_master",)}))
     outcomes = [drained, *(guard("node3", change)[-1].probe() for change in (RESTART, STOP))]
     assert [outcome.holds for outcome in outcomes] == [votes] * 3
@@ -220,7 +226,7 @@ def test_a_master_without_the_role_stops_only_if_it_is_not_needed(
 ) -> None:
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_, **__: ensemble)
     parameters = site(slaves=4)
-    step = slaves.start_steps(parameters, parameters.hosts[3], Forecast("node4"), Mode.APPLY)[-1]
+    step = slave_steps.start_steps(parameters, parameters.hosts[3], Forecast("node4"), Mode.APPLY)[-1]
     assert [outcome.holds for outcome in evaluated(step, STOP, "node4")] == [holds]
     assert evaluated(step, Change("", actions=("disable",)), "node4") == []
 
@@ -229,9 +235,9 @@ def test_the_step_of_a_master_checks_its_files_and_the_quorum(monkeypatch: pytes
     def nothing_written(hosts: Hosts, host: str, settings: Sequence[File], hint: str) -> CheckOutcome:
         return CheckOutcome(False, " ".join(step.path for step in settings))
 
-    monkeypatch.setattr(guards, "in_place", nothing_written)
+    monkeypatch.setattr(configuration, "in_place", nothing_written)
     monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, REFUSED))
-    _, files, spared = evaluated(steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
+    _, files, spared = evaluated(master_steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
     assert {"/etc/mesos-master/quorum", "/etc/mesos/zk"} <= set(files.text.split())
     assert "/etc/mesos-master/ip" not in files.text.split(), "the same wave writes it"
     assert (spared.holds, spared.text) == (False, "1 log replicas remain without node1, quorum needs 2")
@@ -272,7 +278,7 @@ class Rollout:
         self.forecast, self.log, self.leader = RESTARTING, "", copy.deepcopy(LEADER)
         for module in (slaves, guards):
             monkeypatch.setattr(module, "forecasts", lambda *_: {"node1": self.forecast})
-        monkeypatch.setattr(guards, "in_place", lambda *_: CheckOutcome(True, ""))
+        monkeypatch.setattr(configuration, "in_place", lambda *_: CheckOutcome(True, ""))
         monkeypatch.setattr(MasterEnsemble, "ask", lambda *_: masters(2, 2, 2))
         monkeypatch.setattr(slaves, "registration", lambda _, **options: CheckOutcome(True, "registered"))
         monkeypatch.setattr(
@@ -362,14 +368,14 @@ def test_without_docker_tasks_the_unified_hierarchy_is_only_a_warning(rollout: R
 
 def test_a_slave_is_not_restarted_into_a_refusal(rollout: Rollout) -> None:
     rollout.forecast = replace(RESTARTING, differences=PORTS)
-    service = steps.slave_service(SITE, SITE.hosts[0])
+    service = slave_steps.slave_service(SITE, SITE.hosts[0])
     assert not evaluated(service, RESTART)[-1].holds
     assert evaluated(service, replace(RESTART, observed=latest_path(RESTARTING.work_dir)))[-1].holds
 
 
 def test_a_slave_without_a_forecast_is_not_started(rollout: Rollout) -> None:
     rollout.forecast = Forecast("node1", problem="timed out")
-    (step,) = slaves.start_steps(SITE, SITE.hosts[0], rollout.forecast, Mode.APPLY)
+    (step,) = slave_steps.start_steps(SITE, SITE.hosts[0], rollout.forecast, Mode.APPLY)
     with pytest.raises(StepFailed, match="timed out"):
         step.plan("")
 
@@ -412,7 +418,7 @@ def test_leftovers_are_named_with_their_data() -> None:
 
 @pytest.mark.parametrize("forecast", [replace(RESTARTING, differences=PORTS), Forecast("node1", tasks=())])
 def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> None:
-    _packaging, step, *_ = slaves.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)
+    _packaging, step, *_ = slave_steps.start_steps(SITE, SITE.hosts[0], replace(forecast, work_dir="/w"), Mode.APPLY)
     host = MesosHost().register(OLD, "/w")
     assert host.plan(step) is None
     change = with_mysql(host.contain(f"mesos-{OLD}.c2", "web")).plan(step)
@@ -443,7 +449,7 @@ def test_the_start_of_a_slave_that_the_leader_removed_asks(rollout: Rollout) -> 
     rollout.forecast = replace(RESTARTING, tasks=None, live=())
     assert rollout.begin().plan(STOPPED).gate is None
     rollout.forecast = replace(rollout.forecast, executors=("mysql.1 with data in /opt/mysql",))
-    assert not evaluated(steps.slave_service(SITE, SITE.hosts[0]), START)[-1].holds
+    assert not evaluated(slave_steps.slave_service(SITE, SITE.hosts[0]), START)[-1].holds
     service = rollout.begin()
     change = service.plan(STOPPED)
     assert (change.gate, evaluated(service, change)[-1].holds) == ("interrupt-tasks", True)

@@ -16,7 +16,7 @@ from mesos_payloads import payload
 from mesos_site import site
 
 from runbook.services.mesos.client import Masters, MesosMaster
-from runbook.services.mesos.maintenance import SCHEDULE, MachineMode, MaintenanceMode
+from runbook.services.mesos.slave.maintenance import SCHEDULE, MachineMode, MaintenanceMode
 
 RECORDED = {entry["case"]: entry for entry in payload("nine-chapters/maintenance.json")}
 SCHEDULED, DOWN = (json.loads(RECORDED[case]["body"]) for case in ("schedule read back", "status when down"))

@@ -10,7 +10,7 @@ from local_host import LocalHost
 from mesos_payloads import payload, text
 
 from runbook._released.mesos import ReleasedMachine
-from runbook.services.mesos.slave_info import Machine, SlaveInfo, incompatibilities
+from runbook.services.mesos.slave.info import Machine, SlaveInfo, incompatibilities
 from runbook.site.ports import PortRanges
 
 STATE = payload("three-masters/slave2_state.json")

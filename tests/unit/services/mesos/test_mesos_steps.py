@@ -22,20 +22,19 @@ from runbook.remote.engine.step import Change, Step
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source
-from runbook.services.mesos.reset import RESET, EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
-from runbook.services.mesos.slave_info import Incompatibility
-from runbook.services.mesos.steps import (
+from runbook.services.mesos.master.steps import (
     QUORUM,
     Quorum,
     WorkDir,
-    install,
     master_service,
     master_settings,
     quorum_consequence,
-    slave_service,
     without_master,
-    without_slave,
 )
+from runbook.services.mesos.slave.info import Incompatibility
+from runbook.services.mesos.slave.reset import RESET, EndLeftoverTasks, EndSlaveTasks, ResetSlaveMetadata
+from runbook.services.mesos.slave.steps import slave_service
+from runbook.services.mesos.steps import install, without_slave
 from runbook.site import Site
 from runbook.steps import Absent, File, Lines, Service
 

@@ -11,7 +11,7 @@ from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.processes import Environments
 from runbook.facts.system import ReaderId
 from runbook.facts.units import Unit
-from runbook.services.mesos.reset import EndSlaveTasks
+from runbook.services.mesos.slave.reset import EndSlaveTasks
 from runbook.services.mesos.workload import MesosWorkload
 
 STOPPED = {RunningContainers: Unknown("Cannot connect to the Docker daemon")}

@@ -12,14 +12,14 @@ from runbook.errors import NoLeader
 from runbook.pages.board.health import ClusterReadings, node_states
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import MesosState
-from runbook.services.marathon.checks import MarathonFramework
 from runbook.services.marathon.client import InstanceView
+from runbook.services.marathon.daemon.checks import MarathonFramework
 from runbook.services.marathon.questions import instance_views
 from runbook.services.marathon.rules import instances
 from runbook.services.mesos import host_names, questions
-from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.rules import slaves
+from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.overview.parts import framework_problem, slaves_status
 from runbook.site import Site
 

@@ -30,7 +30,7 @@ from runbook.remote.engine.step import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.definitions import App
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mysql import deployment, durability, logins, prerequisites, steps

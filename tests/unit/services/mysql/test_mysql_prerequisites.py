@@ -14,7 +14,7 @@ from mysql_site import CONTAINER, site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable
 from runbook.findings import Severity
-from runbook.services.marathon.fit import as_capacity
+from runbook.services.marathon.apps.fit import as_capacity
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.mysql.host import DataHost, MySqlContainer
 from runbook.services.mysql.places import DataPlace, DataPlaces

@@ -15,7 +15,7 @@ from mysql_site import PASSWORD, ROOT_PASSWORD, SECRETS, site
 
 from runbook.errors import ParameterError, SecretError
 from runbook.secrets import redact
-from runbook.services.marathon.apps import differences, field_values
+from runbook.services.marathon.definitions import differences, field_values
 from runbook.services.mysql.steps import (
     DataDirectory,
     RetiredSecrets,

@@ -12,7 +12,7 @@ from runbook.causes.thresholds import Thresholds
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.files import FileTree
 from runbook.services.common.rules.starting import at_boot
-from runbook.services.marathon.checks import StoredState
+from runbook.services.marathon.daemon.checks import StoredState
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.questions import MemberLoad, connections, ensemble, member_loads

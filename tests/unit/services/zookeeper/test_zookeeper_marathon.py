@@ -15,8 +15,8 @@ from runbook.errors import EndpointUnreachable, GateRefused, NoLeader
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Verdict
-from runbook.services.marathon.checks import MarathonFramework
-from runbook.services.marathon.fit import as_capacity
+from runbook.services.marathon.apps.fit import as_capacity
+from runbook.services.marathon.daemon.checks import MarathonFramework
 from runbook.services.mesos.tables import slaves_table
 from runbook.services.zookeeper import marathon as zookeeper_marathon
 from runbook.services.zookeeper.marathon import (

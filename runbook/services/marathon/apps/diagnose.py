@@ -17,15 +17,15 @@ from runbook._util.wording import plural
 from runbook.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
 from runbook.findings import Finding, Findings
-from runbook.services.marathon.apps import app_id
+from runbook.services.marathon.apps.fit import Slaves, as_capacity
+from runbook.services.marathon.apps.fit import slaves_of as slaves_of
+from runbook.services.marathon.apps.rollback import rollback_hint
+from runbook.services.marathon.apps.waiting import explain_waiting
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.fit import Slaves, as_capacity
-from runbook.services.marathon.fit import slaves_of as slaves_of
+from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
-from runbook.services.marathon.rollback import rollback_hint
 from runbook.services.marathon.tables import seconds
 from runbook.services.marathon.task_failures import BOARD, LOST, explain_failure
-from runbook.services.marathon.waiting import explain_waiting
 
 
 def _of_tasks(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:

@@ -19,8 +19,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from runbook.errors import ServiceError
-from runbook.services.marathon.apps import minor_version
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import minor_version
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
 from runbook.services.mesos.model import SCALARS, MesosAmounts, SlaveRecord
 from runbook.services.mesos.resources import scalar

@@ -18,17 +18,23 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.rollout.resuming.scope import Scope
-from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import App, AppDifference, app_id, app_of
+from runbook.services.marathon.apps.completeness import (
+    app_state,
+    is_complete,
+    is_rolled_out,
+    task_counts,
+    with_known_health,
+)
+from runbook.services.marathon.apps.data import AppTransition
+from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
+from runbook.services.marathon.apps.fit import slaves_of
+from runbook.services.marathon.apps.listing import AppListing
+from runbook.services.marathon.apps.room import Room
+from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.completeness import app_state, is_complete, is_rolled_out, task_counts, with_known_health
-from runbook.services.marathon.deployments import DeployedApp, only_scales
-from runbook.services.marathon.fit import slaves_of
-from runbook.services.marathon.listing import AppListing
-from runbook.services.marathon.room import Room
-from runbook.services.marathon.shared_data import DataWriters
+from runbook.services.marathon.definitions import App, AppDifference, app_id, app_of
 from runbook.services.marathon.tables import apps_table
-from runbook.services.marathon.validity import require_free_id
 from runbook.site import Site
 from runbook.steps import api
 from runbook.views.tables import blank_missing

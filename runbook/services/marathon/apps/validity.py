@@ -16,7 +16,15 @@ from typing import Any
 
 from runbook.errors import AppInvalid
 from runbook.secrets import is_reference, names_of_secrets
-from runbook.services.marathon.apps import App, app_id, as_request, differences, docker_of, minor_version, volumes_of
+from runbook.services.marathon.definitions import (
+    App,
+    app_id,
+    as_request,
+    differences,
+    docker_of,
+    minor_version,
+    volumes_of,
+)
 from runbook.services.marathon.normal_form import port_definitions, upgrade_strategy
 
 _PROTOCOLS = ("HTTP", "HTTPS", "TCP", "COMMAND")

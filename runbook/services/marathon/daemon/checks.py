@@ -1,4 +1,4 @@
-"""Claims about the instances of Marathon, their framework in Mesos, their data in ZooKeeper, and the apps.
+"""Claims about the instances of Marathon, their framework in Mesos, and their data in ZooKeeper.
 
 - Each instance has an ephemeral znode that contains its `hostname:http_port`: `/marathon/leader/member_NNNNNNNNNN`, or
   from 1.2 on `/marathon/leader-curator/…-latch-NNNNNNNNNN`. The instance with the lowest number leads. If two znodes
@@ -13,39 +13,31 @@ Sources: `LeaderProxyFilter.scala`, `ZkPersistenceStore.scala`, `CuratorElection
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook._util.wording import plural
-from runbook.errors import ServiceError
-from runbook.findings import Finding, Findings
+from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.routes import route_note
 from runbook.secrets import mask
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.daemon.writing import declared_settings
-from runbook.services.common.http.client import Endpoint, Timeouts, join_failures
+from runbook.services.common.http.client import join_failures
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.zookeeper_session import read_children, session_of
-from runbook.services.marathon import stalls
-from runbook.services.marathon.apps import app_id
 from runbook.services.marathon.client import InstanceView, Marathon
-from runbook.services.marathon.diagnose import explain_app, slaves_of
-from runbook.services.marathon.framework import FrameworkStanding
-from runbook.services.marathon.log_causes import NEW_FRAMEWORK_ID
-from runbook.services.marathon.model import MarathonApp, MarathonTask
-from runbook.services.marathon.restore_guard import UNFINISHED as UNFINISHED
-from runbook.services.marathon.steps import flag_source, place_of
-from runbook.services.mesos.checks import masters_of
+from runbook.services.marathon.daemon import stalls
+from runbook.services.marathon.daemon.framework import FrameworkStanding
+from runbook.services.marathon.daemon.log_causes import NEW_FRAMEWORK_ID
+from runbook.services.marathon.daemon.steps import flag_source, place_of
+from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.election import address_of
-from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.tables import frameworks_table
 from runbook.site import HostParameters, Site
@@ -532,80 +524,3 @@ def _sizes(zookeeper: KazooClient, path: str, below: str = "") -> Iterator[tuple
             yield name, stat.dataLength
         if stat.numChildren:
             yield from _sizes(zookeeper, path, f"{name}/")
-
-
-# the answers of an app
-
-PATIENCE = Timeouts(connect=2.0, read=3.0, whole=5.0)
-LONGEST_ANSWER = 1 << 20
-"""Reading an answer stops after this many bytes."""
-EXCERPT = 300
-"""The maximum length of an answer's excerpt, in characters."""
-
-
-def answers(site: Site, name: str, text: str) -> CheckOutcome:
-    """4.3: all instances of an app run, and each answers an HTTP request with `text` (`curl 10.142.233.156:9007`).
-
-    If instances are missing, the outcome explains why. Raises ServiceError if Marathon does not answer.
-    """
-    with Marathon.of(site) as marathon:
-        if (listed := marathon.find(name)) is None:
-            return CheckOutcome(False, f"there is no app {app_id(name)}", hint="deploy it", evaluated=False)
-        app, names = MarathonApp.of(listed), host_names(site)
-        addresses = {host.name: host.address for host in site.hosts}
-        replies = [_reply(task, text, names, addresses) for task in app.instance_tasks]
-        missing = len(replies) < app.instances
-        findings = explain_app(marathon, name, lambda: slaves_of(site)) if missing else Findings(name, ())
-    wrong = [place for place, reply in replies if not reply.matches]
-    parts = [f"{len(replies)} of {plural(app.instances, 'instance')} running"] if missing else []
-    parts += [finding.summary for finding in findings]
-    if wrong:
-        parts.append(f"{', '.join(wrong)} did not answer '{text}'")
-    elif replies:
-        parts.append(f"{', '.join(place for place, _ in replies)} answered '{text}'")
-    rows = [(place, f"{'✓' if reply.matches else '✗'} {reply.excerpt}") for place, reply in replies]
-    hints = [finding.hint for finding in findings] or ["read the task's output in its sandbox (Mesos web UI)"]
-    return CheckOutcome(
-        not (missing or wrong),
-        "; ".join(parts) or "the app has 0 instances",
-        pd.DataFrame(rows, columns=["host:port", "answer"]),
-        "; ".join(dict.fromkeys(hints)),
-    )
-
-
-class _Reply(NamedTuple):
-    """Whether an answer contains the expected text, and an excerpt of the answer, or the error."""
-
-    matches: bool
-    excerpt: str
-
-
-def _reply(task: MarathonTask, text: str, names: Mapping[str, str], addresses: Mapping[str, str]) -> tuple[str, _Reply]:
-    """Return the `host:port` of a task, and its answer over HTTP.
-
-    The excerpt begins with `text` if the beginning of the answer does not contain it.
-    `names` maps the addresses of hosts to their names. A host of the site is asked at its entry in `addresses`: the
-    name that its slave reports may mean nothing on this machine, or another host.
-    """
-    if not task.ports:
-        return task.id, _Reply(False, "it has no port")
-    host = addresses.get(names.get(task.host, ""), task.host)
-    port = task.ports[0]
-    place = f"{names.get(host, host)}:{port}{route_note(host)}"
-    content = b""
-    deadline = time.monotonic() + PATIENCE.whole
-    with Endpoint(f"http://{host}:{port}", timeouts=PATIENCE) as endpoint:
-        try:
-            with endpoint.download("/") as pieces:
-                for piece in pieces:  # the answer of a loop around nc, or of a stream, may never end
-                    content += piece
-                    if text.encode() in content or len(content) > LONGEST_ANSWER or time.monotonic() > deadline:
-                        break
-        except ServiceError as error:
-            return place, _Reply(False, error.message)
-    whole = " ".join(content.decode("utf-8", "replace").splitlines()).strip()
-    reply = mask(whole) or "(nothing)"
-    length = max(EXCERPT, len(text) + 1)
-    if text in reply and text not in reply[:length]:
-        reply = f"…{reply[reply.index(text) :]}"
-    return place, _Reply(text in whole, f"{reply[:length]}…" if len(reply) > length else reply)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from runbook._util.wording import first, plural
 from runbook.causes import Kind, KnownCause
 from runbook.findings import Finding
-from runbook.services.marathon.capacity import AppPlacement, Shortage, SlaveFit
+from runbook.services.marathon.apps.capacity import AppPlacement, Shortage, SlaveFit
 from runbook.services.marathon.task_failures import BOARD
 
 _MATCHER = "Marathon, ResourceMatcher.scala"

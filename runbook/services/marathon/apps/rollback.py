@@ -8,9 +8,9 @@ from typing import Any
 
 from runbook.errors import NotFound, ServiceError
 from runbook.services.common.host_data import data_volumes
-from runbook.services.marathon.app_data import AppTransition
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import App
 
 
 def rollback_transitions(marathon: Marathon, deployment: Mapping[str, Any]) -> list[AppTransition]:

@@ -12,8 +12,8 @@ from functools import cached_property
 
 from runbook._util.wording import first
 from runbook.errors import ServiceError
-from runbook.services.marathon.capacity import AppPlacement, ClusterCapacity
-from runbook.services.marathon.fit import Slaves, as_capacity
+from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
+from runbook.services.marathon.apps.fit import Slaves, as_capacity
 from runbook.services.marathon.model import AnyApp, MarathonApp
 
 

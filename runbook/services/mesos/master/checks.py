@@ -1,28 +1,24 @@
-"""Checks of the masters and slaves, evaluated from what the daemons and ZooKeeper report.
+"""Checks of the masters, evaluated from what they and ZooKeeper report.
 
-- `MasterEnsemble`: whether one master leads and works, whether a master may be stopped, whether a restarted one is
-  back, and in which order to restart them.
-- `Registrations`: whether the slaves of a site are registered with the leader.
+`MasterEnsemble` answers whether one master leads and works, whether a master may be stopped, whether a restarted one is
+back, and in which order to restart them.
 
 Sources: 'Operational Guide' of Mesos' documentation (how many masters a quorum allows); recordings of Mesos 0.28.0
-(tests/payloads); the document's 2.2.6, 2.2.7, 2.3 and 3.2.
+(tests/payloads); the document's 2.2.6, 2.2.7 and 2.3.
 """
 
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from enum import IntEnum, auto
 from functools import cached_property, partial
-from typing import Any
 
 import humanize
 
 from runbook._util.wording import plural
-from runbook.errors import EndpointUnreachable, RunbookError, ServiceError, TunnelFailed
+from runbook.errors import EndpointUnreachable, RunbookError, TunnelFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import PathStatus
 from runbook.facts.system import Clock
@@ -36,14 +32,11 @@ from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session_of
-from runbook.services.mesos.client import Masters, MesosMaster, State
-from runbook.services.mesos.election import Election, MasterView, address_of, judge_masters, read_election
-from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags
-from runbook.services.mesos.host_slaves import slaves_by_host
-from runbook.services.mesos.model import ClusterState, SlaveRecord
-from runbook.services.mesos.tables import attributes_text
-from runbook.services.mesos.weights import ignored_weights
-from runbook.site import HostParameters, Role, Site
+from runbook.services.mesos.client import Masters, MesosMaster, masters_of
+from runbook.services.mesos.election import Election, MasterView, judge_masters, read_election, without_port
+from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags, replicated_log
+from runbook.services.mesos.master.weights import ignored_weights
+from runbook.site import HostParameters, Site
 from runbook.views.frames import pd
 from runbook.views.tables import Table
 
@@ -60,16 +53,6 @@ REPLICA = {
 COPYING = 30.0
 """Seconds for which a new replica does not count as a voter, if neither a log nor a metric shows its state."""
 _START_OTHERS = "start the masters that do not run, and wait until the log of each, read over SSH, shows that it votes"
-
-
-def masters_of(site: Site) -> Masters:
-    """Return clients for all masters of a site. Each client has the name of its host."""
-    return Masters(MesosMaster.of(site, host) for host in site.having("mesos_master"))
-
-
-def replicated_log(work_dir: str) -> str:
-    """Return the directory with the log replica of a master."""
-    return f"{work_dir}/replicated_log"
 
 
 def has_replica(host: HostFacts, work_dir: str) -> bool:
@@ -127,11 +110,6 @@ def _detected(host: HostParameters) -> dict[str, str]:
     return {"ip": ip_of(host), "hostname": host.address}
 
 
-def _addresses(site: Site, role: Role, port: str) -> dict[str, str]:
-    """Return the `ip:port` that the daemon of each host with `role` announces, by host name."""
-    return {name: f"{ip}:{site.on(name).value(port)}" for name, ip in ips_of(site.having(role)).items()}
-
-
 class _Turn(IntEnum):
     """When a master is restarted, the earliest first. `MasterEnsemble.order` gives the reasons."""
 
@@ -174,7 +152,7 @@ class MasterEnsemble:
             election = read_election(zookeeper, site.mesos.zk_path)
         members = {host.name: host for host in (*site.having("mesos_master"), *also)}
         if also:
-            members |= {host.name: host for host in site.hosts if ip_of(host) in map(_ip, election.replicas)}
+            members |= {host.name: host for host in site.hosts if ip_of(host) in map(without_port, election.replicas)}
         addresses = {name: f"{ip}:{site.on(name).mesos.master.port}" for name, ip in ips_of(members.values()).items()}
         with Masters(MesosMaster.of(site, host) for host in members.values()) as masters:
             ensemble = cls(masters.views(), election, addresses, site.quorum)
@@ -317,7 +295,7 @@ class MasterEnsemble:
         """Check that the master on `host` may be stopped for good: the others have the quorum with which they run."""
         if self.election.leader is None and (others := self.elected_elsewhere) and len(self.answering) > 1:
             return self._in_other_election(others)
-        if _ip(self.addresses[host]) not in map(_ip, self.replicas):
+        if without_port(self.addresses[host]) not in map(without_port, self.replicas):
             return self._outcome(True, f"{host} has no replica of this cluster's log")
         elected = self.election.leader
         if elected is not None and elected.address not in (view.address for view in self.answering.values()):
@@ -493,134 +471,3 @@ def masters_complete(site: Site, selected: Sequence[HostParameters] | None = Non
             return ignored_weights(site, masters) or outcome
     hint = "run section 2.2.6 again, which restarts the master; if it was started by hand, find it with `ps`"
     return CheckOutcome(False, "; ".join(differences), outcome.table, hint)
-
-
-# slaves
-
-
-@dataclass(frozen=True)
-class Registrations:
-    """The slaves of a site at one moment, as the leader lists them.
-
-    `addresses`: the `ip:port` of each slave, by host name. `cluster`: the state from the leader; None if no leader
-    answered, in which case `problem` is the error.
-    """
-
-    addresses: Mapping[str, str]
-    cluster: ClusterState | None = None
-    problem: RunbookError | None = None
-
-    @cached_property
-    def slaves(self) -> Mapping[str, SlaveRecord]:
-        """The registered slaves, by host name. One at another port counts only if none is at the host's `ip:port`."""
-        if self.cluster is None:
-            return {}
-        names = {_ip(address): host for host, address in self.addresses.items()}
-        slaves = slaves_by_host(self.cluster, self.addresses, names)
-        return {host: slave for host in self.addresses if (slave := slaves[host])}
-
-    @classmethod
-    def ask(cls, site: Site) -> Registrations:
-        """Ask the leader for its state. If no leader answers, set `problem` instead of raising the error."""
-        addresses = _addresses(site, "mesos_slave", "mesos.slave.port")
-        with masters_of(site) as masters:
-            try:
-                return cls(addresses, masters.cluster())
-            except ServiceError as error:
-                return cls(addresses, problem=error)
-
-    @classmethod
-    def of(cls, addresses: Mapping[str, str], state: State) -> Registrations:
-        """Return the registrations in the JSON of `MesosMaster.state`."""
-        return cls(addresses, ClusterState.of(state))
-
-    def at_other_ports(self, host: str) -> list[SlaveRecord]:
-        """Return the active slaves at the IP address of a host whose port is not that of the parameters."""
-        address = self.addresses[host]
-        active = (slave for slave in self.cluster.slaves if slave.active) if self.cluster else ()
-        return [slave for slave in active if slave.endpoint != address and slave.address == _ip(address)]
-
-    def is_deactivated(self, host: str) -> bool:
-        """Return whether an operator has deactivated or drained the slave of a host (Mesos 1.9 and later)."""
-        return host in self.slaves and bool(self.slaves[host].deactivated)
-
-    def registered(self, hosts: Sequence[str], *, or_deactivated: bool = False) -> CheckOutcome:
-        """Check that the slaves on `hosts` (host names) are registered with the leader and active.
-
-        `or_deactivated`: also accept a slave that an operator has deactivated.
-        """
-        if self.cluster is None:
-            assert self.problem is not None
-            return CheckOutcome.of_error(self.problem)
-        missing = [host for host in hosts if host not in self.slaves]
-        inactive = [host for host in hosts if host in self.slaves and not self.slaves[host].active]
-        lost = [host for host in inactive if not self.is_deactivated(host)]
-        deactivated = [host for host in inactive if self.is_deactivated(host) and not or_deactivated]
-        problems = [f"{', '.join(missing)}: not registered"] if missing else []
-        problems += [f"{', '.join(lost)}: does not answer the leader"] if lost else []
-        problems += [f"{', '.join(deactivated)}: deactivated, so it receives no tasks"] if deactivated else []
-        leader = address_of(self.cluster.leader or "")
-        text = "; ".join(problems) or f"{plural(len(hosts), 'slave is', 'slaves are')} registered with {leader}"
-        hint = (
-            "read the log of the slave (section 3.2); check that it and the leader reach each other's address and port"
-        )
-        if deactivated and not (missing or lost):
-            hint = "when its maintenance is over, run the operation return_slaves"
-        return CheckOutcome(not problems, text, self.table(hosts).shown if problems else None, hint)
-
-    def table(self, hosts: Sequence[str] | None = None) -> Table:
-        """Return the slaves on `hosts` (host names; default: all), with a column for each amount.
-
-        The frame also has the hidden columns `CPUs`, `memory`, `disk` (GB) and `ports` as text: `total / used / free`.
-        """
-        names = list(self.addresses if hosts is None else hosts)
-        tasks = Counter(task.slave_id for task in self.cluster.live_tasks) if self.cluster else Counter()
-        absent = "not registered" if self.problem is None else "unknown"
-        rows = [
-            {"host": name} | (_row(slave, tasks[slave.id]) if (slave := self.slaves.get(name)) else {"state": absent})
-            for name in names
-        ]
-        attributes = ["attributes"] if any(row.get("attributes") for row in rows) else []
-        frame = pd.DataFrame(rows, columns=[*SLAVE_COLUMNS, *attributes], dtype=object).fillna("")
-        frame[list(_AMOUNTS)] = pd.DataFrame(rows, columns=list(_AMOUNTS), dtype="float64")
-        order = ["host", "state", *_AMOUNTS, *SLAVE_COLUMNS[2:], *attributes]
-        caption = f"Mesos: {plural(len(names), 'slave')}"
-        return Table(frame[order], caption, states=("state",), hidden=tuple(_RESOURCES))
-
-
-SLAVE_COLUMNS = [
-    *("host", "state", "slave id", "CPUs", "memory", "disk", "ports", "port ranges", "tasks", "registered (UTC)"),
-    "version",
-]
-_RESOURCES = {"CPUs": "cpus", "memory": "mem", "disk": "disk", "ports": "ports"}
-_IN_MB = ("memory", "disk")
-_PARTS = ("total", "used", "free")
-_AMOUNTS = {
-    f"{heading} {part}{' (MB)' if heading in _IN_MB else ''}": (name, part)
-    for heading, name in _RESOURCES.items()
-    for part in _PARTS
-}
-"""The resource and the part of it for each amount that is shown."""
-
-
-def _row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
-    since = slave.reregistered_time or slave.registered_time
-    parts = dict(zip(_PARTS, (slave.resources, slave.used_resources, slave.free), strict=True))
-    return {
-        **{heading: parts[part].amount(name) for heading, (name, part) in _AMOUNTS.items()},
-        "state": "deactivated" if slave.deactivated else "active" if slave.active else "lost",
-        "slave id": slave.id,
-        "CPUs": " / ".join(f"{part.cpus:.4g}" for part in parts.values()),
-        "memory": " / ".join(f"{part.mem / 1024:.4g}" for part in parts.values()),
-        "disk": " / ".join(f"{part.disk / 1024:.4g}" for part in parts.values()),
-        "ports": " / ".join(str(len(part.ports)) for part in parts.values()),
-        "port ranges": str(slave.resources.ports),
-        "tasks": tasks,
-        "registered (UTC)": f"{datetime.fromtimestamp(since, UTC):%Y-%m-%d %H:%M:%S}" if since else "",
-        "attributes": attributes_text(slave),
-        "version": slave.version,
-    }
-
-
-def _ip(address: str) -> str:
-    return address.rpartition(":")[0]

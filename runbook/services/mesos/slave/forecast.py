@@ -39,15 +39,15 @@ from runbook.services.common.daemon.steps import package_mark
 from runbook.services.common.daemon.writing import edits_for, seen_from
 from runbook.services.common.logs import logged_lines, output_of
 from runbook.services.common.versions import version_numbers
-from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.client import MesosSlave, State
 from runbook.services.mesos.configuration import daemon, desired_slave
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, REGISTERED, SLAVE, directories, flag_source
 from runbook.services.mesos.log_lines import DESTROYED, UNIFIED_CGROUP
 from runbook.services.mesos.model import TaskRecord
-from runbook.services.mesos.reset import describe_loss, latest_path, registered_id
-from runbook.services.mesos.slave_info import Incompatibility, Machine, SlaveInfo, incompatibilities
-from runbook.services.mesos.slave_tasks import live_tasks
+from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.info import Incompatibility, Machine, SlaveInfo, incompatibilities
+from runbook.services.mesos.slave.reset import describe_loss, latest_path, registered_id
+from runbook.services.mesos.slave.tasks import live_tasks
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload
 from runbook.services.mesos.wrapper import same_value
 from runbook.services.versions.order import awaiting_mesos

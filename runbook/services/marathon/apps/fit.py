@@ -7,12 +7,12 @@ from typing import TypeAlias
 
 from runbook.errors import ServiceError
 from runbook.services.common.typed_table import Schema, typed_table
-from runbook.services.marathon.capacity import ClusterCapacity
+from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import AnyApp, MarathonTask
 from runbook.services.marathon.normal_form import host_ports as host_ports
 from runbook.services.marathon.tables import Task
-from runbook.services.mesos.checks import masters_of
+from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import SCALARS, ClusterState
 from runbook.site import Site

@@ -18,9 +18,8 @@ from runbook.remote.engine.step import Change, Step, host_of
 from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.ssh.shell import quote
 from runbook.services.mesos.flags import SLAVE
-from runbook.services.mesos.slave_info import Incompatibility
+from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of
-from runbook.steps import Service
 
 RESET = "reset-slave-metadata"
 """The gate for removing the registration of a slave, and for ending executors of earlier registrations."""
@@ -215,19 +214,6 @@ class EndSlaveTasks(EndLeftoverTasks):
         if not self.slave_id:
             return script
         return f"{script}{LEAVE_STOPPED}slave={quote(self.slave_id)}\n{_END_LATECOMERS}"
-
-
-@dataclass(frozen=True)
-class StopSlave(Service):
-    """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
-
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
-        if change is None or "stop" not in change.actions:
-            return change
-        workload = MesosWorkload.read(host_of(state))
-        lost = ", ".join(workload.running()) or "none runs"
-        return replace(change, consequence=f"{change.consequence}: {lost}").listing(*workload.listings())
 
 
 def _names(executors: Sequence[RunningExecutor]) -> str:

@@ -13,9 +13,9 @@ from functools import partial
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.engine.step import Change
 from runbook.services.common.host_data import host_data
-from runbook.services.marathon.app_data import RESTART_STATEFUL
-from runbook.services.marathon.apps import App, image_of
+from runbook.services.marathon.apps.data import RESTART_STATEFUL
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.definitions import App, image_of
 from runbook.services.versions import images
 from runbook.site import Site
 from runbook.site.values import with_tag

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import cached_property
 
 from runbook.errors import ServiceError
-from runbook.services.marathon.apps import App, app_id
 from runbook.services.marathon.client import Json, Marathon
+from runbook.services.marathon.definitions import App, app_id
 
 
 class AppListing(Marathon):

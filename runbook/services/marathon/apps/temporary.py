@@ -22,11 +22,11 @@ from runbook.remote.engine.step import Change
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
-from runbook.services.marathon.apps import App
+from runbook.services.marathon.apps.deployments import AbsentApp, follow
+from runbook.services.marathon.apps.fit import slaves_of
+from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.marathon.deployments import AbsentApp, follow
-from runbook.services.marathon.fit import slaves_of
-from runbook.services.marathon.room import Room
+from runbook.services.marathon.definitions import App
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.site.app_chapters import GREETING

@@ -29,8 +29,15 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.secrets import mask, names_of_secrets, references
-from runbook.services.marathon.app_data import AppTransition, fingerprint, guarded
-from runbook.services.marathon.apps import (
+from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
+from runbook.services.marathon.apps.data import AppTransition, fingerprint, guarded
+from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock, slaves_of
+from runbook.services.marathon.apps.fit import Slaves
+from runbook.services.marathon.apps.rollback import rollback_hint
+from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.validity import require_addressable, require_valid
+from runbook.services.marathon.client import ELECTING, AppChange, Marathon
+from runbook.services.marathon.definitions import (
     TASKS,
     App,
     AppDifference,
@@ -41,15 +48,8 @@ from runbook.services.marathon.apps import (
     update_of,
     without_fields,
 )
-from runbook.services.marathon.client import ELECTING, AppChange, Marathon
-from runbook.services.marathon.completeness import is_rolled_out, task_counts
-from runbook.services.marathon.diagnose import STUCK, explain_app, explain_lock, slaves_of
-from runbook.services.marathon.fit import Slaves
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.rollback import rollback_hint
-from runbook.services.marathon.shared_data import DataWriters
 from runbook.services.marathon.tables import named_tasks
-from runbook.services.marathon.validity import require_addressable, require_valid
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
 from runbook.site.apps import masked_app

@@ -15,11 +15,11 @@ from functools import cached_property
 
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.host_data import DataVolume, Storage, data_volumes, is_host_access
-from runbook.services.marathon.app_data import AppTransition, SharedVolume
-from runbook.services.marathon.apps import App, app_id, app_of
+from runbook.services.marathon.apps.data import AppTransition, SharedVolume
+from runbook.services.marathon.apps.fit import registered_hostname
+from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.constraints import Constraint
-from runbook.services.marathon.fit import registered_hostname
-from runbook.services.marathon.listing import AppListing
+from runbook.services.marathon.definitions import App, app_id, app_of
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site

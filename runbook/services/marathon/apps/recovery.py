@@ -32,14 +32,14 @@ from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import facts, quote
 from runbook.secrets import mask
-from runbook.services.marathon.app_data import AppTransition, guarded
-from runbook.services.marathon.apps import App, app_id, app_of_task, docker_of
+from runbook.services.marathon.apps.data import AppTransition, guarded
+from runbook.services.marathon.definitions import App, app_id, app_of_task, docker_of
 from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.tables import Task, task_place
-from runbook.services.mesos.checks import Registrations
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.slave_tasks import latest_runs
+from runbook.services.mesos.slave.checks import Registrations
+from runbook.services.mesos.slave.tasks import latest_runs
 from runbook.site import Site
 
 # a drill: kill a task

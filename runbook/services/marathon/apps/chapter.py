@@ -18,12 +18,12 @@ from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.services.common.drills import RememberedDrill, why_off
-from runbook.services.marathon.apps import App, app_id
+from runbook.services.marathon.apps.deployments import DeployedApp
+from runbook.services.marathon.apps.listing import AppListing
+from runbook.services.marathon.apps.own_apps import AppRollout
+from runbook.services.marathon.apps.temporary import NoLeftover, TemporaryApp, is_temporary
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.deployments import DeployedApp
-from runbook.services.marathon.listing import AppListing
-from runbook.services.marathon.own_apps import AppRollout
-from runbook.services.marathon.temporary import NoLeftover, TemporaryApp, is_temporary
+from runbook.services.marathon.definitions import App, app_id
 from runbook.site.app_chapters import own_apps
 from runbook.steps.api import SILENT
 

@@ -1,0 +1,248 @@
+"""Chapter 2: the masters of a site."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+
+import pandas as pd
+from IPython.display import display
+
+from runbook._util.concurrency import poll
+from runbook.causes import Area
+from runbook.chapter import section
+from runbook.errors import RunbookError
+from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.step import Step
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
+from runbook.services.common import logs
+from runbook.services.common.daemon.flags import Flags, FlagSource, OwnUnit
+from runbook.services.common.daemon.writing import steps_by_host
+from runbook.services.common.sections import if_available, selected_for, unavailable
+from runbook.services.common.systems import with_systemd
+from runbook.services.mesos.chapter import MesosChapter
+from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.configuration import HostSettings
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
+from runbook.services.mesos.log_lines import ELECTION
+from runbook.services.mesos.master import steps
+from runbook.services.mesos.master.checks import MasterEnsemble, masters_complete
+from runbook.services.mesos.master.guards import MasterGuard
+from runbook.services.mesos.resources import readable
+from runbook.services.mesos.steps import install
+from runbook.services.mesos.tables import metrics_table, resources_table
+from runbook.services.syslog import steps as syslog
+from runbook.services.versions.order import UpgradeOrder
+from runbook.site import HostParameters, Role
+from runbook.views.tables import Table
+
+FAILOVER = 30.0
+"""Seconds after which masters without a leader count as down. A failover takes 9 to 12 s on Mesos 0.28.0."""
+_LINES = 4
+"""The default number of lines that section `2.2.7 lines` shows."""
+_NO_ROTATION = CheckOutcome.not_applicable("improvements.log_rotation is false")
+
+
+class MesosMasters(MesosChapter):
+    """Chapter 2: mesos-master, from the installation to an elected leader with standbys."""
+
+    number = "2"
+    areas = (Area.HOST, Area.ZOOKEEPER, Area.MASTERS)
+    title = "mesos-master"
+    needs = ("mesos_master",)
+    parameters = MesosChapter.parameters | {"active_checks"}
+    program = MASTER
+
+    @section("2.1", "Install with yum")
+    def install(self) -> ApplyResult:
+        """Install the package from the hosts' yum repository; neither service can start before it is configured.
+
+        Another version is an upgrade behind the gate `upgrade`: each master gets the package and restarts as in 2.2.6.
+        """
+        return self._install("mesos_master", lambda: self._roll(upgrade=True))
+
+    @section("2.1 versions", "Installed versions")
+    def installed(self) -> Table:
+        """Return the versions of the package and of mesos-master on each host, and which services start at boot."""
+        return self._versions()
+
+    @section("2.2.3", "Quorum of {site.quorum}")
+    def quorum(self) -> ApplyResult:
+        """Set the quorum.
+
+        If masters have already run with another quorum, the change needs the gate `change-quorum`. It fails if Mesos
+        does not support it.
+        """
+        return self._write("2.2.3", "quorum")
+
+    @section("2.2.4", "IP and hostname of each master")
+    def identities(self) -> ApplyResult:
+        """Set the ip and hostname of each master."""
+        return self._write("2.2.4", "ip and hostname")
+
+    @section("2.2.5", "Port and directories")
+    def settings(self) -> ApplyResult:
+        """Set the port, the address of ZooKeeper, and the directories of the masters."""
+        return self._write("2.2.5", "settings")
+
+    def _write(self, number: str, name: str) -> ApplyResult:
+        settings = partial(steps.master_settings, self.site, names=steps.SECTIONS[number])
+        return self.members.apply(self._by_host(settings), name=name)
+
+    def _by_host(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
+        slave: dict[Role, FlagSource] = {"mesos_slave": flag_source(SLAVE, self.site)}
+        return steps_by_host(flag_source(MASTER, self.site), self.members, settings, slave)
+
+    @section("2.2.6", "Start, one master at a time")
+    def start(self) -> ApplyResult:
+        """Start stopped masters and restart those with outdated settings, one at a time, the leader after the standbys.
+
+        Declared flags (`mesos.master.flags`) are written just before the start of their master.
+        A master is stopped only if the log replicas of the others form a quorum. Its replica must be online again
+        before the next master is stopped. On hosts without the role `mesos_slave`, mesos-slave is stopped and disabled.
+        Raises ApplyFailed or CheckFailed with the cause from the logs.
+        """
+        return self._roll()
+
+    def _roll(self, upgrade: bool = False) -> ApplyResult:
+        leaderless = False
+        try:
+            leaderless = poll(
+                lambda: MasterEnsemble.ask(self.site, self.members),
+                until=lambda ensemble: not ensemble.may_be_electing,
+                seconds=FAILOVER if self.mode is Mode.APPLY else 0.0,
+            ).leaderless
+        except RunbookError as error:
+            display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
+        return self.members.rolling(
+            self._by_host(partial(self._start_steps, leaderless=leaderless, upgrade=upgrade)),
+            until=lambda host: MasterEnsemble.ask(self.site).is_back(host.name),
+            order=lambda hosts: MasterEnsemble.ask(self.site, self.members).order(hosts),
+            name="service mesos-master start",
+        )
+
+    def _start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
+        site = self.site.on(host)
+        configures = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
+        can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
+        return (
+            *([OwnUnit(flags.source)] if upgrade else []),
+            *(install(site, UpgradeOrder(site, "mesos_master", self.members, can_spare)) if configures else ()),
+            *steps.master_start(site, host, flags, hosts=self.members, leaderless=leaderless, configures=configures),
+        )
+
+    @section("2.2.7 files", "Log files")
+    def log_files(self) -> Table:
+        """Return the files to which mesos-master.INFO, WARNING and ERROR link."""
+        return logs.links(self.members, self._logs, self.program)
+
+    @section("2.2.7", "One log file per program")
+    def syslog(self) -> ApplyResult | CheckResult:
+        """Configure rsyslog and logrotate to keep one file per program, on all hosts whose daemons log to syslog."""
+        if not self.site.improvements.log_rotation:
+            return self.check("each daemon has a rotated log file", lambda: _NO_ROTATION)
+        names = [host.name for host in self.site.hosts if syslog.ROLES.intersection(host.roles)]
+        return self.hosts().only(*names).for_daemons().apply(syslog.steps(self.site), name="rsyslog")
+
+    @section("2.2.7 delivery", "Log lines reach their files")
+    def delivery(self) -> CheckResult:
+        """Check that a line logged under the tag of each daemon reaches its file.
+
+        An active check: it writes a line to each log.
+        """
+        if not self.site.improvements.log_rotation:
+            return self.check("lines of each daemon reach its file", lambda: _NO_ROTATION)
+        hosts = self.hosts().only(*(host.name for host in self.site.hosts if syslog.daemons(self.site, host)))
+        hosts = with_systemd("log lines reach their files", hosts)
+
+        def delivered() -> CheckOutcome:
+            if not hosts.managed():
+                return CheckOutcome.not_applicable("no host is selected")
+            if self.may_act:
+                return syslog.delivered(self.site, hosts.selected())
+            text = "the check writes to each log, so it needs mode apply, or verify with --active-checks"
+            return CheckOutcome.not_evaluated(text, routine=True)
+
+        return self.check("lines of each daemon reach its file", delivered, deadline=20.0)
+
+    @section("2.2.7 lines", "Last lines of each log")
+    def last_lines(self, lines: int = _LINES) -> Table:
+        """Return the last lines of each program's log on each master. `lines`: how many."""
+        return logs.last_lines(self.members, self.site.syslog.log_dir, syslog.programs_of(self.site), lines)
+
+    @section("2.2.7 election", "Log lines of the election")
+    def election_lines(self) -> CheckResult:
+        """Check that every master's current log names the leader, and that one log shows the registry's recovery."""
+        masters = "every master"
+        if any(host.read_only for host in self.members):
+            masters += " that the runbook manages"
+        return self.check(f"the log of {masters} shows the election", self._election, deadline=150.0)
+
+    def _election(self) -> CheckOutcome:
+        if not (managed := self.members.managed()):
+            return CheckOutcome.not_applicable("no master is selected")
+        reached = logs.reached_milestones(managed, self._logs, self.program, ELECTION)
+        logged = {host: log for host, log in reached.items() if log.is_logged}
+        silent = logs.not_logged(reached)
+        named = {host: log.details.get("names the leader") for host, log in reached.items()}
+        problems = []
+        # In later versions of Mesos, the elected master does not name itself.
+        if unaware := [host for host, log in logged.items() if not named[host] and "is elected" not in log.details]:
+            problems.append(f"the log of {', '.join(unaware)} names no leader")
+        has_all_logs = not silent and len(managed) == len(self.members)
+        if has_all_logs and not any("has the registry" in log.details for log in reached.values()):
+            problems.append("no log shows a master that was elected and recovered the registry")
+        if silent and not problems:
+            return CheckOutcome.not_applicable(f"{silent}; 2.3 asks the masters")
+        leaders = dict.fromkeys(filter(None, named.values()))
+        frame = logs.draw_milestones(reached, self.program, ELECTION).frame
+        hint = "wait for the election; then read mesos-master.WARNING and ERROR"
+        return CheckOutcome(
+            not problems, "; ".join(problems) or f"they name {', '.join(leaders) or 'the only master'}", frame, hint
+        )
+
+    @section("2.3", "One master leads")
+    def one_leader(self) -> CheckResult:
+        """Check that ZooKeeper and all masters that answer name the same leader, and that the leader works."""
+        return self.check("one master leads and works", lambda: MasterEnsemble.ask(self.site).led(), deadline=150.0)
+
+    @section("2.3 masters", "Every master answers")
+    def every_master(self) -> CheckResult:
+        """Check that every master answers, has its log replica online, and runs with the desired flags."""
+        selected = tuple(selected_for("the master runs with the desired flags", self.members))
+        name = "every master answers and holds its log replica"
+        return self.check(name, lambda: masters_complete(self.site, selected))
+
+    @section("2.3 state", "State of the masters")
+    def masters(self) -> Table:
+        """Return a table of all masters: role, address, version, election, uptime and log replica."""
+        return if_available(self.mode, lambda: MasterEnsemble.ask(self.site).table())
+
+    @section("2.3 resources", "Resources of the cluster")
+    def resources(self) -> Table:
+        """Return the CPUs, memory, disk and ports of all active slaves, summed from the state of the leader."""
+        with masters_of(self.site) as masters:
+            return if_available(
+                self.mode, lambda: _formatted(resources_table(masters.cluster()), "resources of the active slaves")
+            )
+
+    @section("2.3 metrics", "Metrics of the leader")
+    def metrics(self) -> Table:
+        """Return the key metrics of the leader and their meaning."""
+
+        def table() -> Table:
+            leader = masters.leader()
+            return _formatted(metrics_table(leader.metrics()).dropna(subset="value"), f"metrics of {leader.name}")
+
+        with masters_of(self.site) as masters:
+            return if_available(self.mode, table)
+
+
+def _formatted(frame: pd.DataFrame, caption: str) -> Table:
+    """Return `frame` as a table, with numbers written like 20,656,316,416 and 0.25."""
+    numbers = frame.select_dtypes("number").columns
+    texts = frame[numbers].map(lambda value: "" if pd.isna(value) else readable(value))
+    shown = frame.astype(object).assign(**{name: texts[name] for name in numbers})
+    return Table(shown, caption, headings={"used_share": "share used (0 to 1)"})

@@ -1,0 +1,71 @@
+"""The preconditions of every start and restart of a slave."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from runbook.remote.checks import CheckOutcome, Precondition
+from runbook.remote.engine.step import Change
+from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.configured import connected
+from runbook.services.common.daemon.costs import INTERRUPT
+from runbook.services.mesos.configuration import HostSettings, settings_in_place
+from runbook.services.mesos.flags import SLAVE
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.services.mesos.slave.forecast import Forecast, forecasts
+from runbook.services.mesos.slave.reset import RESET, describe_loss, latest_path
+from runbook.site import Site
+from runbook.steps.services import pending_paths, starts
+
+Observer = Callable[[Forecast], None]
+
+_ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
+
+
+def led(site: Site) -> Precondition:
+    """Return the precondition of whatever interrupts a slave: it can register again only with a working leader."""
+    return Precondition("a master leads", lambda: MasterEnsemble.ask(site).led())
+
+
+@dataclass(frozen=True)
+class SlaveGuard:
+    """What must hold before a slave is started. `observe` gets the forecast that is made just before the start."""
+
+    site: Site
+    settings: HostSettings
+    hosts: Hosts | None = None
+    observe: Observer | None = None
+
+    def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
+        if not starts(change) or change.is_rollback:  # the former settings are those of its registration
+            return ()
+        has_settings = partial(settings_in_place, self.site, self.hosts, host, self.settings, change, SLAVE)
+        return (
+            Precondition(f"{SLAVE} on {host} has its settings", has_settings),
+            led(self.site),
+            Precondition(f"Mesos accepts the settings of {host}", partial(self._is_accepted, host, change)),
+        )
+
+    def _is_accepted(self, host: str, change: Change) -> CheckOutcome:
+        """Check that the start costs no task without a gate, as far as a new forecast shows."""
+        with connected(self.site, self.hosts) as hosts:
+            forecast = forecasts(self.site, hosts.only(host))[host]
+        ask_for_reset = _ASK_FOR_RESET.format(self.site.mesos.slave_program)
+        if forecast.problem:
+            return CheckOutcome(False, f"could not determine its registration: {forecast.problem}")
+        if forecast.slave_id and forecast.differences:
+            if latest_path(forecast.work_dir) in pending_paths(change):
+                return CheckOutcome(True, "its registration is removed first")
+            text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
+            return CheckOutcome(False, text, hint=ask_for_reset, final=True)
+        if forecast.abandons_tasks and RESET not in change.gates:
+            text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
+            return CheckOutcome(False, text, hint=ask_for_reset, final=True)
+        if forecast.interruption() and {INTERRUPT, RESET}.isdisjoint(change.gates):
+            hint = "apply section 3.2, which asks whether these tasks may end"
+            return CheckOutcome(False, forecast.interruption(), hint=hint, final=True)
+        if self.observe is not None:
+            self.observe(forecast)
+        return CheckOutcome(True, "no known setting differs from its registration")

@@ -1,0 +1,125 @@
+"""The desired state of a host that runs a mesos-slave (document 3.1 to 3.3). `mesos.steps` explains the order."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from runbook.errors import StepFailed
+from runbook.remote.engine.step import Step
+from runbook.remote.hosts import Hosts
+from runbook.remote.modes import Mode
+from runbook.services.common.daemon.costs import INTERRUPT
+from runbook.services.common.daemon.flag_source import Edit
+from runbook.services.common.daemon.flags import Flags, OwnUnit
+from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
+from runbook.services.common.daemon.writing import RefusedSettings, edits_for, seen_from, unless_refused
+from runbook.services.mesos.configuration import daemon, desired_slave, written
+from runbook.services.mesos.flags import SLAVE, flag_source
+from runbook.services.mesos.master.steps import without_master
+from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.guards import Observer, SlaveGuard, led
+from runbook.services.mesos.slave.packaging import SlavePackaging
+from runbook.services.mesos.slave.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
+from runbook.services.mesos.steps import drift, install
+from runbook.services.versions.order import UpgradeOrder
+from runbook.site import HostParameters, Site
+from runbook.steps import Service
+
+
+def slave_service(
+    site: Site,
+    host: HostParameters,
+    *,
+    hosts: Hosts | None = None,
+    observe: Observer | None = None,
+    edits: Sequence[Edit] = (),
+) -> ConfiguredDaemon:
+    """Return the step that keeps mesos-slave running with its current configuration.
+
+    With KillMode=process the executors continue to run during a restart, and the slave reconnects to them; `roll_out`
+    checks that they did. The step refuses to start a slave without its settings, without a leader, or with settings
+    that need a reset. `hosts` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
+    """
+
+    def required(member: HostParameters, flags: Flags) -> Sequence[Step]:
+        desired = dict(desired_slave(site, member, docker=True))
+        del desired["containerizers"]  # they depend on whether Docker is installed
+        return written(site, edits_for(desired, flags), flags)
+
+    guard = UpgradeOrder(site, "mesos_slave", hosts, SlaveGuard(site, required, hosts, observe))
+    return replace(daemon(site, SLAVE, host, edits), guard=guard, has_guards=True)
+
+
+def gated(service: Service, forecast: Forecast, destructive: bool = False) -> Service:
+    """Return the service of a slave with the gate that its start or restart needs, if any.
+
+    `destructive`: restarts are known to end tasks (`destroying`).
+    """
+    listings = forecast.listings(destructive)
+    if forecast.abandons_tasks:
+        loss = describe_loss(forecast.tasks, forecast.executors)
+        return replace(service, gate=RESET, consequence=loss, gates_start=True, listings=listings)
+    if interruption := forecast.interruption(destructive):
+        return replace(service, gate=INTERRUPT, consequence=interruption, gates_start=True, listings=listings)
+    return service
+
+
+def start_steps(
+    site: Site,
+    host: HostParameters,
+    forecast: Forecast,
+    mode: Mode,
+    *,
+    hosts: Hosts | None = None,
+    observe: Observer | None = None,
+    destructive: bool = False,
+    upgrade: bool = False,
+    refusal: StepFailed | None = None,
+) -> Sequence[Step]:
+    """Return the steps that configure and start the slave of a host.
+
+    If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. The
+    tasks on the host end before the slave gets a new id. Without a forecast nothing is changed. `hosts` and
+    `observe` are those of `SlaveGuard`. `destructive`: restarts are known to end tasks (`destroying`).
+    `upgrade`: the package comes first. A plan always includes it, because it may not be installed yet.
+    `refusal`: why this slave must not be changed.
+    """
+    site = site.on(host)
+    if forecast.problem:
+        message = f"could not determine the effect of the settings: {forecast.problem}"
+        return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
+    flags = forecast.flags or seen_from(site, host, Flags.unread(flag_source(SLAVE, site)))
+    order = UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [led(site)])
+    reset: tuple[Step, ...] = ()
+    end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
+    if forecast.needs_reset:
+        registered = forecast.work_dir, forecast.slave_id
+        removal = ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (led(site),))
+        reset = end_tasks, replace(removal, listings=forecast.listings())
+    elif not forecast.slave_id and forecast.restarts:
+        reset = (end_tasks,)
+    if flags.elsewhere and (reset or upgrade):
+        return (OwnUnit(flags.source),)
+
+    def planned() -> Sequence[Step]:
+        edits = edits_for({**desired_slave(site, host, docker=forecast.docker), **flags.declared}, flags)
+        service: Service = slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
+        if not forecast.needs_reset and (forecast.slave_id or forecast.restarts):
+            service = gated(service, forecast, destructive and bool(forecast.slave_id))
+        if reset:
+            service = replace(service, irreversible="the slave's registration is reset")
+        if forecast.may_be_removed:
+            service = replace(service, may_end_once=True)
+        return (
+            *(install(site, order) if upgrade or mode is Mode.PLAN else ()),
+            SlavePackaging(site.mesos),
+            *reset,
+            *written(site, edits, flags),
+            *drift(site, flags),
+            AllowUnitStart(SLAVE),
+            service,
+            *without_master(host, site),
+        )
+
+    return unless_refused(flags, planned, refusal)
