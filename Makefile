@@ -131,7 +131,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 	@$(BIN)/python -m pip install -q --no-deps --no-build-isolation --require-hashes -r $<
 	@touch $@
 
-# Only a test with the mark `flaky` and its reason is repeated (tests/reruns.py); its first failure is shown.
+# Only a test with the mark `flaky` and its reason is repeated (tests/support/reruns.py); its first failure is shown.
 # The tests on nodes run in one process, and all others, which often wait, in two more. Contract tests come last: they use
 # the lab's engine, which the first tests on nodes kill.
 .PHONY: test-integration

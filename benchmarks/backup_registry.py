@@ -22,7 +22,7 @@ from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
 from benchmarks.report import Sheet
 from runbook._util.hashing import file_sha256
-from tests.registry_daemon import OCI_MANIFEST, Json, Pusher, digest, program, running
+from tests.support.programs.registry import OCI_MANIFEST, Json, Pusher, digest, program, running
 
 USUAL = 200
 REPOSITORIES = tuple(f"team/app{number}" for number in range(5))

@@ -26,7 +26,7 @@ from runbook.operations.backup.znodes.part import ENTRY
 from runbook.operations.backup.znodes.tree import SavedZnode, ZnodeTree, parsed
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.client import four_letter_word
-from tests import zookeeper_daemon
+from tests.support.programs import zookeeper as zookeeper_daemon
 
 USUAL = 10_000
 ROOT = "/marathon"

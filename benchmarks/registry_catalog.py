@@ -30,7 +30,7 @@ from benchmarks import report
 from benchmarks.report import Sheet
 from runbook.services.registry import Registry
 from runbook.services.registry.client import CONNECTIONS, PAGE
-from tests.registry_daemon import program, running
+from tests.support.programs.registry import program, running
 
 ROUNDS = 3
 COLUMNS = ("list", "client", "seconds", "÷ runbook")

@@ -11,9 +11,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
-from centos7_lint import violations
 from hypothesis import HealthCheck, settings
-from reruns import WITH_DAEMONS, refuse_unjustified
 from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 
@@ -23,6 +21,8 @@ from runbook.records import record
 from runbook.remote.ssh import routes, session
 from runbook.remote.ssh.shell import Piece
 from runbook.rollout.startup import skip_iri_grammar
+from tests.support.lint.centos7 import violations
+from tests.support.reruns import WITH_DAEMONS, refuse_unjustified
 
 ON_NODES = re.compile(r"tests/(lab/|browser/\w+_nodes\.py)")
 """Matches the ids of the tests that share the lab's nodes."""

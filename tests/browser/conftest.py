@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from lab_in_browser import JupyterLab, chromium, running
 from playwright.sync_api import Browser
+
+from tests.support.browser.jupyterlab import JupyterLab, chromium, running
 
 
 @pytest.fixture(scope="module")

@@ -9,10 +9,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from console_server import Console, serving_page
-from contrast import CONTRASTS
-from lab_in_browser import run_all
-from lab_in_browser import running as jupyterlab
 from playwright.sync_api import Browser, Locator, Page, expect
 
 import rehearsal as labs
@@ -23,6 +19,10 @@ from runbook.records import record
 from runbook.records.verification import verify
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
+from tests.support.browser.contrast import CONTRASTS
+from tests.support.browser.jupyterlab import run_all
+from tests.support.browser.jupyterlab import running as jupyterlab
+from tests.support.running.console_server import Console, serving_page
 
 pytestmark = [pytest.mark.browser, pytest.mark.lab, pytest.mark.timeout(3600)]
 

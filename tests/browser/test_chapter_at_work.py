@@ -9,12 +9,12 @@ from pathlib import Path
 import nbformat
 import pytest
 import yaml
-from fleet import Fleet
-from fleet import running as hosts_running
-from lab_in_browser import PATIENCE, JupyterLab, run_all
 from playwright.sync_api import Browser, Page, expect
 
 from rehearsal.waiting import until
+from tests.support.browser.jupyterlab import PATIENCE, JupyterLab, run_all
+from tests.support.hosts.loopback import Fleet
+from tests.support.hosts.loopback import running as hosts_running
 
 pytestmark = [
     pytest.mark.browser,

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from lab_in_browser import JupyterLab, run_all
 from playwright.sync_api import Browser, Locator, Page, expect
+
+from tests.support.browser.jupyterlab import JupyterLab, run_all
 
 pytestmark = pytest.mark.browser
 

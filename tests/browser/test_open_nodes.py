@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from lab_in_browser import PATIENCE, run_all
-from open_site import OpenSite, opened
 from playwright.sync_api import Browser, Page, expect
 
 import rehearsal as labs
 from runbook.outcomes import Outcome
 from runbook.records import record
 from runbook.records.verification import verify
+from tests.support.browser.jupyterlab import PATIENCE, run_all
+from tests.support.running.open_site import OpenSite, opened
 
 pytestmark = [pytest.mark.browser, pytest.mark.lab]
 

@@ -10,19 +10,19 @@ import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
-import fleet
 import pytest
 import requests
-from console_server import Console, serving, serving_page, site
-from contrast import CONTRASTS
-from lab_in_browser import JupyterLab, run_all
-from page_widgets import until
 from playwright.sync_api import Browser, Locator, Page, expect
-from registry_daemon import DOCKER_MANIFEST, Pusher, Running, layer, program, running
 
 from runbook.pages import server
 from runbook.records import journal, record
 from runbook.records.verification import verify
+from tests.support.browser.contrast import CONTRASTS
+from tests.support.browser.jupyterlab import JupyterLab, run_all
+from tests.support.hosts import loopback as fleet
+from tests.support.programs.registry import DOCKER_MANIFEST, Pusher, Running, layer, program, running
+from tests.support.running.console_server import Console, serving, serving_page, site
+from tests.support.running.page_widgets import until
 
 pytestmark = pytest.mark.browser
 

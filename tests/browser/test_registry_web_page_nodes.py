@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, expect
-from registry_page import LISTED, PAGE_PORT, REGISTRY_PORT, Prepared, prepared
 
 import rehearsal as labs
 from runbook.services.registry_web import RegistryWeb
+from tests.support.lab.registry_page import LISTED, PAGE_PORT, REGISTRY_PORT, Prepared, prepared
 
 pytestmark = [pytest.mark.browser, pytest.mark.lab]
 

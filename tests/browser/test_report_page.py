@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from playwright.sync_api import Browser, Page
-from sample_records import full
 
 from runbook.records import closing
 from runbook.records import index as listed
 from runbook.records.verification import verify
+from tests.support.samples.records import full
 
 pytestmark = pytest.mark.browser
 

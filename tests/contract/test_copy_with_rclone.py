@@ -12,14 +12,14 @@ import subprocess
 import sys
 from pathlib import Path
 
-import conda_forge
-import guide
 import pytest
-from stored_backups import CORRUPT, WHOLE, made
 
 from rehearsal.waiting import until
 from runbook.store import Recipients, Store
 from runbook.store.proofs import ProofResult, keep_proofs, refuted
+from tests.support import guide
+from tests.support.programs import conda_forge
+from tests.support.samples.backups import CORRUPT, WHOLE, made
 
 PAGE = "keep-backups-off-site"
 COPY = guide.blocks(PAGE, "Copy the store")[0]

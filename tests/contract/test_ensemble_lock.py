@@ -10,11 +10,11 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import clusters
 import pytest
-from daemons import eventually, free_port
 from kazoo.client import KazooClient
 from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl
+from rehearsal_support import clusters
+from rehearsal_support.daemons import eventually, free_port
 
 from runbook.errors import LockHeld, LockUnavailable
 from runbook.rollout.locks import ensemble_lock

@@ -20,7 +20,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-import conda_forge
 import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -28,6 +27,7 @@ from cryptography.hazmat.primitives.poly1305 import Poly1305
 
 from runbook.cli import main
 from runbook.store import Recipients, Store
+from tests.support.programs import conda_forge
 
 SEED, SITES, POLICIES = 59, 10, 14
 ZONE = "CET-1CEST,M3.5.0,M10.5.0/3"

@@ -12,8 +12,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from asking import Ask
-from chapters import (
+
+import rehearsal as labs
+from rehearsal import Lab
+from runbook.chapter import Chapter
+from runbook.remote.gates.consent import Consent
+from runbook.site import Site
+from runbook.steps import services
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import (
     BRIEFLY,
     NOTEBOOKS,
     Journal,
@@ -27,13 +34,6 @@ from chapters import (
     reviewed,
     run_notebook,
 )
-
-import rehearsal as labs
-from rehearsal import Lab
-from runbook.chapter import Chapter
-from runbook.remote.gates.consent import Consent
-from runbook.site import Site
-from runbook.steps import services
 
 ORDER = (
     *("test_lab", "test_core", "test_resume"),

@@ -5,15 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from asking import Ask
-from chapters import changed
-from inventory import Traces
-from workstation import Workstation, assert_idle
 
 from rehearsal import Lab
 from runbook.operations.adopt import Access, Adoption, adopt
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import changed
+from tests.support.lab.inventory import Traces
+from tests.support.lab.workstation import Workstation, assert_idle
 
 pytestmark = [pytest.mark.long(part="readings"), pytest.mark.usefixtures("rolled_out")]
 

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from asking import Ask
-from chapters import Operate
-
 from rehearsal import Lab
 from runbook.operations.move_registry.steps import tags_of
 from runbook.services.marathon.apps.deployments import follow
@@ -15,6 +12,8 @@ from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
 from runbook.services.registry import Registry
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate
 
 SHOP = (
     "CREATE DATABASE shop",

@@ -10,9 +10,6 @@ from contextlib import ExitStack, chdir, contextmanager
 from pathlib import Path
 
 import pytest
-from asking import Ask
-from bastion import dropped, firewalled
-from chapters import CHECKOUT, NOTEBOOKS, Journal, Operate, changed
 from click.testing import CliRunner
 
 from rehearsal import Lab, Node
@@ -28,6 +25,10 @@ from runbook.rollout.locks.holder import Holder
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.bastion import dropped, firewalled
+from tests.support.lab.chapters import NOTEBOOKS, Journal, Operate, changed
+from tests.support.paths import CHECKOUT
 
 PATIENCE = 120.0
 

@@ -9,11 +9,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from asking import Ask
-from chapters import CHECKOUT, Operate
 
 from benchmarks import backup_database, distance, images, rollout, status
 from rehearsal import Lab
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="guides")
 

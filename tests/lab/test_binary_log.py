@@ -6,15 +6,15 @@ import re
 from datetime import datetime
 from pathlib import Path
 
-import guide
 import pytest
 import yaml
-from asking import Ask
-from nightly import mysql57
-from restore_desk import Desk
 
 from rehearsal import Lab
 from rehearsal.waiting import next_second
+from tests.lab.nightly import mysql57
+from tests.support import guide
+from tests.support.lab.asking import Ask
+from tests.support.lab.restore_desk import Desk
 
 pytestmark = pytest.mark.long(part="backups")
 

@@ -16,8 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asking import Ask, wait_for
-from chapters import CHECKOUT, NOTEBOOKS, Journal, Open, changed, run_notebook
 
 from rehearsal import Lab, Node
 from rehearsal.archive import Entry, pack
@@ -28,6 +26,9 @@ from runbook.services.mysql.steps import PASSWORD, ROOT_PASSWORD, data_host, sec
 from runbook.services.overview import preflight
 from runbook.services.overview.chapter import Overview
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import NOTEBOOKS, Journal, Open, changed, run_notebook
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="layouts")
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asking import Ask, wait_for
 
 from rehearsal import Lab
 from runbook._util.concurrency import run_concurrently
@@ -30,6 +29,7 @@ from runbook.remote.ssh.uploads import placing
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.site import Site
 from runbook.steps import Command, Directory, File, Package, Rpm, Service
+from tests.support.lab.asking import Ask, wait_for
 
 OK, CHANGED, FAILED = Status.OK, Status.CHANGED, Status.FAILED
 PLACE = "/etc/runbook-core-test"

@@ -12,21 +12,22 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asking import wait_for
-from backup_commands import Ended, Operator
-from chapters import CHECKOUT, is_settled, run_notebook
-from damage import images
-from damage.database import Database
-from damage.files import Data, Settings
-from damage.images import Images
-from damage.scene import Scene
-from damage.scheduling import BACK, FILES, FRONT, Apps, Schedule, Znodes
-from damage.target import HOME
-from soak.cluster import Cluster
-from soak.schedule import HOSTS
 
 from rehearsal import Lab
 from runbook.site import Site
+from tests.lab.damage import images
+from tests.lab.damage.database import Database
+from tests.lab.damage.files import Data, Settings
+from tests.lab.damage.images import Images
+from tests.lab.damage.scene import Scene
+from tests.lab.damage.scheduling import BACK, FILES, FRONT, Apps, Schedule, Znodes
+from tests.lab.damage.target import HOME
+from tests.soak.cluster import Cluster
+from tests.soak.schedule import HOSTS
+from tests.support.lab.asking import wait_for
+from tests.support.lab.backup_commands import Ended, Operator
+from tests.support.lab.chapters import is_settled, run_notebook
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="backups")
 

@@ -7,8 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from asking import Ask
-from chapters import Open, Rollouts
 
 from rehearsal import Lab, Node
 from rehearsal.archive import Entry, pack
@@ -24,6 +22,8 @@ from runbook.services.docker.workload import AWAITED
 from runbook.site import Site
 from runbook.steps.containers import RECREATE, Container
 from runbook.steps.images import archived_id
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Open, Rollouts
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

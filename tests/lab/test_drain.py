@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Operate, changed, is_settled, sampled
 
 from rehearsal import Lab
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, StepFailed
@@ -19,6 +17,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Operate, changed, is_settled, sampled
 
 
 @pytest.fixture

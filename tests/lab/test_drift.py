@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Open, as_one_rollout, is_settled
 
 from rehearsal import Lab, Node
 from runbook.errors import GateRefused
@@ -17,6 +15,8 @@ from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open, as_one_rollout, is_settled
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Operate, is_settled
 
 from rehearsal import Lab
 from runbook.errors import GateRefused
 from runbook.operations.drills import chapter, faults
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Operate, is_settled
 
 TRACES = "ps -e -o stat=,comm= | grep ^T; ls /run | grep runbook-drill; iptables -S | grep -E 'PUT -. .*DROP'; :"
 SLOW = [

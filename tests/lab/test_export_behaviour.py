@@ -13,14 +13,14 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
-from chapters import is_settled
-from kubernetes.cluster import running_cluster
-from probe_app.definitions import PREFIX, SECRET
-from probe_app.trial import Trial
 
 from rehearsal import Lab
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
+from tests.lab.kubernetes.cluster import running_cluster
+from tests.lab.probe_app.definitions import PREFIX, SECRET
+from tests.lab.probe_app.trial import Trial
+from tests.support.lab.chapters import is_settled
 
 pytestmark = pytest.mark.long(part="export")
 

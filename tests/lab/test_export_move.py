@@ -14,12 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import conda_forge
 import pymysql
 import pytest
-from asking import Ask
-from chapters import Operate
-from kubernetes.cluster import Cluster, running_cluster
 
 from rehearsal import Lab
 from rehearsal.waiting import until
@@ -27,6 +23,10 @@ from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
+from tests.lab.kubernetes.cluster import Cluster, running_cluster
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate
+from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")
 

@@ -8,10 +8,8 @@ import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import conda_forge
 import pymysql
 import pytest
-from chapters import Operate
 from click.testing import CliRunner
 
 from rehearsal import Lab
@@ -21,6 +19,8 @@ from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
+from tests.support.lab.chapters import Operate
+from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")
 

@@ -17,20 +17,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import conda_forge
 import pytest
 import yaml
-from chapters import is_settled
-from kubernetes import proxies
-from kubernetes.cluster import Cluster, running_cluster
-from kubernetes.proxies import OldNetwork
-from test_export_move import Workstation
 
 from rehearsal import Lab
 from rehearsal.waiting import until
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
+from tests.lab.kubernetes import proxies
+from tests.lab.kubernetes.cluster import Cluster, running_cluster
+from tests.lab.kubernetes.proxies import OldNetwork
+from tests.lab.test_export_move import Workstation
+from tests.support.lab.chapters import is_settled
+from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")
 

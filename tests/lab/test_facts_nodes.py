@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from chapters import NOTEBOOKS, Journal, Operate, at_once, recording
 
 from rehearsal.cluster import Lab
 from runbook.errors import RunbookError
@@ -23,6 +22,7 @@ from runbook.facts.fact import AnyFact
 from runbook.remote import checks
 from runbook.remote.engine.run import _StepRun
 from runbook.site import Site
+from tests.support.lab.chapters import NOTEBOOKS, Journal, Operate, at_once, recording
 
 pytestmark = pytest.mark.long(part="readings")
 

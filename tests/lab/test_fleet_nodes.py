@@ -17,14 +17,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from chapters import CHECKOUT, changed
-from fleet_commands import PATIENCE, Command, machine, tls_options
 
 import rehearsal as labs
 from rehearsal.network import PREFIX
 from rehearsal.waiting import until
 from runbook.fleet import FleetRun
 from runbook.records import journal, record
+from tests.support.lab.chapters import changed
+from tests.support.paths import CHECKOUT
+from tests.support.running.fleet_commands import PATIENCE, Command, machine, tls_options
 
 pytestmark = pytest.mark.long(part="guides")
 
@@ -88,7 +89,7 @@ def running(command: Command, outputs: Path, site: str, chapter: str) -> int:
 
 @pytest.mark.timeout(3600)
 def test_two_closed_networks(operate, site, lab, other_lab, ask, tmp_path, monkeypatch):
-    monkeypatch.setattr("fleet_commands.PATIENCE", 1500)
+    monkeypatch.setattr("tests.support.running.fleet_commands.PATIENCE", 1500)
     sites = {"north": (lab, site.file), "south": (other_lab, other_lab.site_file)}
     for name in ("home", *sites):
         (tmp_path / name / "outputs").mkdir(parents=True)

@@ -19,7 +19,6 @@ from pathlib import Path
 
 import paramiko
 import pytest
-from asking import Ask, wait_for
 from click.testing import CliRunner
 
 import rehearsal as labs
@@ -31,6 +30,7 @@ from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import Piece, quote
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
 
 pytestmark = pytest.mark.lab
 

@@ -17,15 +17,15 @@ from pathlib import Path
 
 import pytest
 import yaml
-from asking import Ask
-from chapters import Journal
-from inventory import Inspector, Inventory, Traces
-from workstation import Workstation, assert_idle
 
 from rehearsal import Lab
 from rehearsal.layouts import LAYOUTS
 from rehearsal.layouts.installer import lay_out
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Journal
+from tests.support.lab.inventory import Inspector, Inventory, Traces
+from tests.support.lab.workstation import Workstation, assert_idle
 
 pytestmark = pytest.mark.long(part="layouts")
 

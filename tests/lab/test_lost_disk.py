@@ -10,10 +10,6 @@ from pathlib import Path
 
 import pyrage
 import pytest
-from asking import Ask, wait_for
-from bastion import firewalled
-from chapters import Operate, changed, is_settled
-from filling import APP, REPOSITORY, ROWS, contents, empty, fill, without_packages
 
 from rehearsal import Lab, Node
 from runbook.errors import ServiceError
@@ -24,6 +20,10 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
 from runbook.store import Identities, Store
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.bastion import firewalled
+from tests.support.lab.chapters import Operate, changed, is_settled
+from tests.support.lab.filling import APP, REPOSITORY, ROWS, contents, empty, fill, without_packages
 
 pytestmark = pytest.mark.long(part="rebuild")
 

@@ -7,8 +7,6 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Open, Rollouts, at_once, is_settled
 
 from rehearsal import Lab
 from runbook.errors import ChapterFailed, GateRefused, NotFound
@@ -21,6 +19,8 @@ from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open, Rollouts, at_once, is_settled
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

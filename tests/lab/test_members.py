@@ -11,8 +11,6 @@ from typing import Any
 
 import pytest
 import yaml
-from asking import Ask, wait_for
-from chapters import Operate, changed, is_settled, sampled
 
 import rehearsal as labs
 from rehearsal import Lab
@@ -24,6 +22,8 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Operate, changed, is_settled, sampled
 
 ALL = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 Variant = Callable[..., Path]

@@ -8,9 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from asking import Ask, wait_for
-from chapters import NOTEBOOKS, Journal, Open, at_once, changed, is_settled, recording
-from framework import Framework, task
+from rehearsal_support.framework import Framework, task
 
 from rehearsal import Lab, Node
 from runbook.errors import ApplyFailed, ChapterFailed, DriftFound
@@ -21,6 +19,8 @@ from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import NOTEBOOKS, Journal, Open, at_once, changed, is_settled, recording
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

@@ -6,9 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from asking import Ask
-from certificates import Authority, write
-from chapters import Operate, changed
 
 from rehearsal import Lab
 from runbook.errors import ConnectionCut, EndpointUnreachable, RegistryReadOnly
@@ -19,6 +16,9 @@ from runbook.services.marathon.definitions import image_of
 from runbook.services.registry import Registry
 from runbook.services.registry.names import digest_of
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate, changed
+from tests.support.samples.certificates import Authority, write
 
 
 def test_registry_moves_and_returns(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:

@@ -6,8 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Open, Rollouts, changed, is_settled
 
 from rehearsal import Lab
 from runbook.errors import (
@@ -29,6 +27,8 @@ from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account, MySqlServer
 from runbook.services.mysql.steps import PASSWORD, DataDirectory, data_host, secrets_directory
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open, Rollouts, changed, is_settled
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

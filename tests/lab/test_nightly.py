@@ -7,16 +7,17 @@ from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-import guide
 import pytest
-from asking import wait_for
-from backup_commands import Operator
-from chapters import CHECKOUT, Operate
-from nightly import mysql57, workstation
-from nightly.mysql57 import Server
-from nightly.workstation import GUIDE, HOME, Workstation
 
 from rehearsal import Lab
+from tests.lab.nightly import mysql57, workstation
+from tests.lab.nightly.mysql57 import Server
+from tests.lab.nightly.workstation import GUIDE, HOME, Workstation
+from tests.support import guide
+from tests.support.lab.asking import wait_for
+from tests.support.lab.backup_commands import Operator
+from tests.support.lab.chapters import Operate
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="backups")
 

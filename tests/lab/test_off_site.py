@@ -6,15 +6,15 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-import guide
 import pytest
-from asking import Ask
-from chapters import Operate
-from nightly import mysql57, workstation
-from nightly.mysql57 import Server
-from nightly.workstation import GUIDE, HOME, Workstation
 
 from rehearsal import Lab
+from tests.lab.nightly import mysql57, workstation
+from tests.lab.nightly.mysql57 import Server
+from tests.lab.nightly.workstation import GUIDE, HOME, Workstation
+from tests.support import guide
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate
 
 pytestmark = pytest.mark.long(part="backups")
 

@@ -7,8 +7,6 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Open
 
 from rehearsal import Lab, Node
 from runbook.errors import DriftFound
@@ -16,6 +14,8 @@ from runbook.operations.cluster_check import ClusterCheck
 from runbook.operations.collect import CollectDiagnostics
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 import yaml
-from chapters import Operate, changed
 
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
+from tests.support.lab.chapters import Operate, changed
 
 APPS = ("/store/db", "/store/api", "/store/web")
 

@@ -12,9 +12,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from asking import Ask
-from bastion import firewalled
-from chapters import CHECKOUT, Journal, Operate, changed, is_settled
 from click.testing import CliRunner
 
 from rehearsal import Lab
@@ -23,6 +20,10 @@ from runbook.cli import main
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.bastion import firewalled
+from tests.support.lab.chapters import Journal, Operate, changed, is_settled
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="changes")
 

@@ -22,14 +22,15 @@ from pathlib import Path
 import pyrage
 import pytest
 import yaml
-from asking import Ask
-from chapters import CHECKOUT, Operate
-from filling import APP, NO_PACKAGES, ROWS, contents, fill
 
 from rehearsal import Lab, Node
 from rehearsal.network import PREFIX
 from runbook.site import Site
 from runbook.site.software import Software
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate
+from tests.support.lab.filling import APP, NO_PACKAGES, ROWS, contents, fill
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="rebuild")
 

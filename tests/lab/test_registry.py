@@ -9,9 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asking import Ask, wait_for
-from certificates import Authority, write
-from chapters import Open, Rollouts, at_once, changed, is_settled
 
 from rehearsal import Lab, Node
 from runbook.errors import ApplyFailed, DriftFound, GateRefused
@@ -23,6 +20,9 @@ from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.client import Registry
 from runbook.services.registry.trust import DROPIN, KEY
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open, Rollouts, at_once, changed, is_settled
+from tests.support.samples.certificates import Authority, write
 
 pytestmark = pytest.mark.usefixtures("rolled_out", "newer_client")
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import urllib.request
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Open
 
 from rehearsal import Lab, Node
 from runbook.errors import GateRefused
 from runbook.services.registry_web.chapter import RegistryWeb
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

@@ -7,9 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from releases import RELEASES
 
 from runbook.records.record import all_of, history_of
+from tests.releases import RELEASES
 
 pytestmark = [
     pytest.mark.lab,

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-import guide
 import pytest
-from asking import Ask
-from chapters import changed
-from nightly import mysql57
-from restore_desk import Desk
 
 from rehearsal import Lab
 from rehearsal.waiting import next_second
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
+from tests.lab.nightly import mysql57
+from tests.support import guide
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import changed
+from tests.support.lab.restore_desk import Desk
 
 pytestmark = [pytest.mark.long(part="backups"), pytest.mark.usefixtures("operate")]
 

@@ -15,14 +15,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from asking import Ask, wait_for
-from chapters import CHECKOUT, changed
 
 from rehearsal import Lab
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import changed
+from tests.support.paths import CHECKOUT
 
 PROGRAM = "import signal; signal.signal(signal.SIGINT, signal.SIG_DFL); from runbook.cli import main; main()"
 """The command, which reacts to Ctrl-C even if the tests run in the background."""

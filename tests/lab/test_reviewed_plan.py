@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from asking import Ask
-from chapters import CHECKOUT, Journal, Operate
 from click.testing import CliRunner, Result
 
 from rehearsal import Lab
 from runbook.cli import main
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Journal, Operate
+from tests.support.paths import CHECKOUT
 
 UNIT = "/usr/lib/systemd/system/docker.service"
 PID = "systemctl show -p MainPID docker"

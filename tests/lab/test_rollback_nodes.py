@@ -13,8 +13,6 @@ from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
-from asking import Ask, wait_for
-from chapters import CHECKOUT, changed, sampled
 from kazoo.client import KazooClient
 from kazoo.retry import KazooRetry
 
@@ -23,6 +21,9 @@ from runbook.errors import ApplyFailed
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
 from runbook.steps import File, Service
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import changed, sampled
+from tests.support.paths import CHECKOUT
 
 pytestmark = [pytest.mark.failing_start, pytest.mark.usefixtures("operate")]
 LONG = pytest.mark.long(part="changes")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from chapters import NOTEBOOKS, Rollouts
 
 from runbook.records.planned_changes import count_changes
+from tests.support.lab.chapters import NOTEBOOKS, Rollouts
 
 
 def test_a_plan_changes_nothing(rolled_out: Rollouts) -> None:

@@ -12,12 +12,13 @@ from urllib.request import urlopen
 
 import pytest
 import yaml
-from asking import Ask, wait_for
-from chapters import CHECKOUT, Journal, Operate, changed, is_settled
 
 from rehearsal import Lab, Node
 from runbook.site import Site
 from runbook.site.declared import DECLARED_IN, DaemonRole
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Journal, Operate, changed, is_settled
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="changes")
 

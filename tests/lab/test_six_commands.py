@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import shlex
 
-import guide
 import pytest
-from chapters import Operate
-from nightly import workstation
 
 from rehearsal import Lab
+from tests.lab.nightly import workstation
+from tests.support import guide
+from tests.support.lab.chapters import Operate
 
 pytestmark = pytest.mark.long(part="backups")
 

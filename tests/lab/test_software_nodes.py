@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from asking import Ask
-from chapters import Operate
 
 from rehearsal import Lab, Node
 from runbook.operations.backup.selection import BackupSelection
@@ -21,6 +19,8 @@ from runbook.remote.modes import Status
 from runbook.site import Site
 from runbook.steps import Package
 from runbook.store import Backup, Recipients, Store
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Operate
 
 RPMS = Path(__file__).parents[1] / "payloads" / "rpm"
 SAMPLE, TOP = "runbook-sample", "/opt/runbook-sample"

@@ -10,17 +10,18 @@ import os
 from pathlib import Path
 
 import pytest
-from asking import wait_for
-from chapters import CHECKOUT, is_settled
-from recorded_cluster.recorder import record
-from soak.cluster import Cluster
-from troubles import apps, docker, hosts, mesos, zookeeper
-from troubles.terminal import ROWS, Printed, Terminal
-from troubles.trouble import Choice, Trouble
 
 from rehearsal import Lab
 from rehearsal.directory import LabDirectory
 from runbook.site import Site
+from tests.lab.troubles import apps, docker, hosts, mesos, zookeeper
+from tests.lab.troubles.terminal import ROWS, Printed, Terminal
+from tests.lab.troubles.trouble import Choice, Trouble
+from tests.soak.cluster import Cluster
+from tests.support.lab.asking import wait_for
+from tests.support.lab.chapters import is_settled
+from tests.support.paths import CHECKOUT
+from tests.support.recorded.cluster.recorder import record
 
 pytestmark = pytest.mark.long(part="troubles")
 

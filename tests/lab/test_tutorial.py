@@ -15,10 +15,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from chapters import CHECKOUT, Journal, Operate, changed, is_settled
 
 from runbook._util.concurrency import poll
 from runbook.site import Site
+from tests.support.lab.chapters import Journal, Operate, changed, is_settled
+from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="guides")
 

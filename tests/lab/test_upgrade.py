@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from asking import Ask
-from chapters import Open, changed
 
 from rehearsal import Lab
 from runbook.chapter import Chapter
@@ -24,6 +22,8 @@ from runbook.services.overview import preflight
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.table import Component
 from runbook.site import Site
+from tests.support.lab.asking import Ask
+from tests.support.lab.chapters import Open, changed
 
 pytestmark = [pytest.mark.long(part="changes"), pytest.mark.usefixtures("operate")]
 

@@ -13,8 +13,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from asking import Ask, wait_for
-from chapters import Open, changed
 
 from rehearsal import Lab
 from runbook.causes import ClusterReading
@@ -24,6 +22,8 @@ from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble, commits
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Open, changed
 
 pytestmark = pytest.mark.long(part="changes")
 

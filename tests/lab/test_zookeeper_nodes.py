@@ -8,8 +8,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from asking import Ask, wait_for
-from chapters import Journal, Open, changed
 from kazoo.client import KazooClient, KazooState
 from kazoo.security import make_acl, make_digest_acl
 
@@ -18,6 +16,8 @@ from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, DriftFound, 
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
+from tests.support.lab.asking import Ask, wait_for
+from tests.support.lab.chapters import Journal, Open, changed
 
 pytestmark = pytest.mark.usefixtures("rolled_out")
 

@@ -23,7 +23,7 @@ from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import JournalLines, LogLines, MatchingLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HostCapacity, ProgramPath
 from runbook.services.common.daemon.start_script import Shell
-from tests.model_host import ModelHost
+from tests.support.models.host import ModelHost
 
 from .model import FIRST_MESOS, LOG, MASTER, PACKAGE, SLAVE, SNAPSHOTS, ZOO_CFG, ZOOKEEPER, Cluster, Host, Process, Task
 from .network import EPOCH, NotModelled

@@ -39,7 +39,7 @@ from runbook.remote.ssh.shell import Frame, Piece, Transcript
 from runbook.rollout.recording import Recording
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http import client as http
-from runbook.services.mesos import chapter as mesos
+from runbook.services.mesos.master import chapter as mesos
 from runbook.services.mysql.client import MySqlServer
 from runbook.services.syslog import steps as syslog
 from runbook.site import Site

@@ -54,7 +54,9 @@ def _take(stage: Stage, before: tuple[str, ...]) -> None:
 
 def _run(stage: Stage, before: tuple[str, ...]) -> None:
     click.echo(f"make {stage.name}")
-    flags = shlex.join(["-p", "no_skips", "-p", "tests.stages.plugin", f"--stage={stage.commit}:{stage.name}"])
+    flags = shlex.join(
+        ["-p", "tests.support.no_skips", "-p", "tests.stages.plugin", f"--stage={stage.commit}:{stage.name}"]
+    )
     environment = {name: value for name, value in os.environ.items() if name not in DROPPED}
     began = time.monotonic()
     status = subprocess.call(["make", *before, *stage.name.split(), f"PYTEST_FLAGS={flags}"], env=environment)

@@ -12,11 +12,6 @@ from pathlib import Path
 
 import paramiko
 import pytest
-from fleet import Fleet, keep_state_at_home, running
-from local_host import PRESENT, LocalHost, write_program
-from loopback_only import guarded
-from notebook_runs import kernel_environment, shared_server
-from sshserver import SshServer
 
 from runbook import cli
 from runbook.records import record
@@ -28,6 +23,11 @@ from runbook.services.common.daemon import addresses
 from runbook.services.common.machines import is_relative
 from runbook.services.mesos import host_names
 from runbook.site import Site
+from tests.support.hosts.local import PRESENT, LocalHost, write_program
+from tests.support.hosts.loopback import Fleet, keep_state_at_home, running
+from tests.support.hosts.ssh_server import SshServer
+from tests.support.loopback_only import guarded
+from tests.support.running.notebook_runs import kernel_environment, shared_server
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -12,7 +12,6 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from notebook_runs import NO_LOCK, SITE
 
 from runbook import chapter, events
 from runbook.chapters import ZooKeeper
@@ -35,6 +34,7 @@ from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
+from tests.support.running.notebook_runs import NO_LOCK, SITE
 
 
 class Chapter(chapter.Chapter):

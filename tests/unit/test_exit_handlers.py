@@ -8,11 +8,11 @@ import sys
 
 import pytest
 from jupyter_client.manager import KernelManager
-from notebook_runs import SITE, kernel_environment
 
 from runbook._util.concurrency import poll
 from runbook.records import record
 from runbook.rollout.kernels.kernelspecs import KERNEL, OwnPython
+from tests.support.running.notebook_runs import SITE, kernel_environment
 
 FOREIGN = [sys.executable, "-m", "ipykernel_launcher"]
 PAGE = f"""

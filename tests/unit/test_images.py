@@ -13,15 +13,15 @@ import pytest
 import requests
 from click.testing import CliRunner
 from docker.errors import APIError, DockerException, ImageNotFound
-from docker_payloads import TAG, archive
-from loopback import Loopback, Request, Reset, answer
-from loopback import Piece as Ending
 
 from runbook import images
 from runbook.cli import main
 from runbook.errors import ImageUnavailable, ParameterError
 from runbook.site import Site
 from runbook.steps.images import archived_id
+from tests.support.doubles.http_server import Loopback, Request, Reset, answer
+from tests.support.doubles.http_server import Piece as Ending
+from tests.support.recorded.docker import TAG, archive
 
 ZEROS = "0" * 64
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
-from loopback_only import guarded
+
+from tests.support.loopback_only import guarded
 
 
 @pytest.mark.parametrize("address", ["192.0.2.1", "2001:db8::1"])

@@ -17,13 +17,13 @@ import zmq
 from ipykernel.iostream import IOPubThread, OutStream
 from jupyter_client.session import Session
 from nbformat.v4 import new_code_cell, new_notebook
-from notebook_runs import FIXTURES, SITE
 from rich.console import Console
 
 from runbook import events, output
 from runbook.remote.modes import Mode
 from runbook.rollout import run
 from runbook.rollout.kernels import execution
+from tests.support.running.notebook_runs import FIXTURES, SITE
 
 WINDOW = 10
 """Messages that each side of the socket keeps: 1,000 in a kernel."""

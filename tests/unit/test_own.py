@@ -10,10 +10,6 @@ from pathlib import Path
 import nbformat
 import pytest
 from click.testing import CliRunner, Result
-from fleet import Fleet
-from local_host import write_program
-from needs import needs_root
-from own_directory import DOCS, blocks, write_site
 
 from runbook import own
 from runbook.cli import main
@@ -22,6 +18,10 @@ from runbook.remote.gates.approval import Approval
 from runbook.rollout.masking import register_secrets
 from runbook.secrets import redact
 from runbook.site import Site
+from tests.support.hosts.local import write_program
+from tests.support.hosts.loopback import Fleet
+from tests.support.needs import needs_root
+from tests.support.running.own_directory import DOCS, blocks, write_site
 
 SITE = Path("parameters/mine.yml")
 HOST = "name: mine\nhosts:\n  - {name: node1, address: 127.0.0.1, roles: [docker]}\n"

@@ -12,13 +12,13 @@ from pathlib import Path
 import nbformat
 import pytest
 from click.testing import CliRunner
-from fleet_sites import working_directory
-from needs import needs_root
 
 from runbook import own
 from runbook._util.paths import MANIFEST, SAFE_VARIABLE, from_notebook, may_import_from_here, upwards
 from runbook.cli import main
 from runbook.errors import ParameterError
+from tests.support.needs import needs_root
+from tests.support.samples.fleet_sites import working_directory
 
 STRANGER = 4711
 

@@ -1,6 +1,6 @@
 """The fixtures of the contract tests."""
 
-from contract_fixtures import (
+from rehearsal_support.contract_fixtures import (
     cluster,
     contract,
     marathon,

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from daemons import Daemon, Mesos, eventually
-from framework import Framework, task
-from recordings import recorded
+from rehearsal_support.daemons import Daemon, Mesos, eventually
+from rehearsal_support.framework import Framework, task
+from rehearsal_support.recordings import recorded
 
 Json = dict[str, Any]
 

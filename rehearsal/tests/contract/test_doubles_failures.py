@@ -9,10 +9,10 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from daemons import Daemon, Mesos, eventually, free_port
-from framework import Framework, task
-from recordings import MESOS
-from relay import relay
+from rehearsal_support.daemons import Daemon, Mesos, eventually, free_port
+from rehearsal_support.framework import Framework, task
+from rehearsal_support.recordings import MESOS
+from rehearsal_support.relay import relay
 
 pytestmark = pytest.mark.flaky(reason="the daemons have timeouts of one to four seconds, which a busy machine can miss")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import requests
-from daemons import eventually
-from marathons import SERVE, SLEEP, Instance, assert_deployed, assert_is, fresh
+from rehearsal_support.daemons import eventually
+from rehearsal_support.marathons import SERVE, SLEEP, Instance, assert_deployed, assert_is, fresh
 
 Json = dict[str, Any]
 LOCKED = (

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from daemons import Mesos, eventually
-from marathons import Instance, Marathons
+from rehearsal_support.daemons import Mesos, eventually
+from rehearsal_support.marathons import Instance, Marathons
 
 Json = dict[str, Any]
 

@@ -7,12 +7,12 @@ import signal
 from pathlib import Path
 from typing import Any
 
-import programs
 import pytest
 import requests
-from daemons import TIMEOUT, eventually, free_port
-from marathons import SERVE, SLEEP, Marathons, Process, address, elected, over_mesos, zookeeper
-from relay import relay
+from rehearsal_support import programs
+from rehearsal_support.daemons import TIMEOUT, eventually, free_port
+from rehearsal_support.marathons import SERVE, SLEEP, Marathons, Process, address, elected, over_mesos, zookeeper
+from rehearsal_support.relay import relay
 
 from rehearsal.doubles.marathon.mesos import IDLE
 

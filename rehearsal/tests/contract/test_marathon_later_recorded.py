@@ -9,12 +9,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from daemons import TIMEOUT, eventually
-from marathons import SLEEP, Instance, Marathons, over_mesos
-from programs import is_real, later_releases
-from recorded_programs import LATER_MARATHON
-from replay import Replay, replaying
-from znodes import layout
+from rehearsal_support.daemons import TIMEOUT, eventually
+from rehearsal_support.marathons import SLEEP, Instance, Marathons, over_mesos
+from rehearsal_support.programs import is_real, later_releases
+from rehearsal_support.recorded_programs import LATER_MARATHON
+from rehearsal_support.replay import Replay, replaying
+from rehearsal_support.znodes import layout
 
 Json = dict[str, Any]
 IDLE = {**SLEEP, "instances": 0}

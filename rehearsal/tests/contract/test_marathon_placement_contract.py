@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 import requests
-from daemons import eventually
-from marathons import SERVE, SLEEP, Contract, Instance, address, assert_deployed, assert_is, fresh
+from rehearsal_support.daemons import eventually
+from rehearsal_support.marathons import SERVE, SLEEP, Contract, Instance, address, assert_deployed, assert_is, fresh
 
 Json = dict[str, Any]
 

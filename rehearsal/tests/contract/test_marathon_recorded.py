@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 import requests
-from daemons import eventually, free_port
-from marathons import SERVER, SLEEP, Instance, Marathons, address, elected, over_mesos
-from programs import is_real
-from recorded_programs import MARATHON
-from replay import JSON_HEADERS, Replay, answer_to, exchange_of, replaying
+from rehearsal_support.daemons import eventually, free_port
+from rehearsal_support.marathons import SERVER, SLEEP, Instance, Marathons, address, elected, over_mesos
+from rehearsal_support.programs import is_real
+from rehearsal_support.recorded_programs import MARATHON
+from rehearsal_support.replay import JSON_HEADERS, Replay, answer_to, exchange_of, replaying
 
 Json = dict[str, Any]
 IDLE = {**SLEEP, "instances": 0}

@@ -6,8 +6,8 @@ import threading
 from typing import Any
 
 import pytest
-from daemons import eventually
-from marathons import SLEEP, Contract, Instance, assert_is, fresh
+from rehearsal_support.daemons import eventually
+from rehearsal_support.marathons import SLEEP, Contract, Instance, assert_is, fresh
 
 Json = dict[str, Any]
 

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from daemons import eventually
 from marathon import MarathonApp, MarathonClient, NotFoundError
 from marathon.exceptions import ConflictError, MarathonHttpError
 from marathon.models.app import MarathonHealthCheck, MarathonUpgradeStrategy
 from marathon.models.container import MarathonContainer
 from marathon.models.events import MarathonDeploymentSuccess, MarathonEvent, MarathonStatusUpdateEvent
-from marathons import SERVER, Contract, Instance, fresh
+from rehearsal_support.daemons import eventually
+from rehearsal_support.marathons import SERVER, Contract, Instance, fresh
 
 
 @pytest.fixture

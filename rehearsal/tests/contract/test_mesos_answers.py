@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from clusters import Cluster, Json, answer_to
-from recordings import MESOS, recorded
+from rehearsal_support.clusters import Cluster, Json, answer_to
+from rehearsal_support.recordings import MESOS, recorded
 
 NOT_IN_THE_DOUBLE = (
     *("not JSON", "no type", "unknown type", "subscribe without body", "revive without framework"),

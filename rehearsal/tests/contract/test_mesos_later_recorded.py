@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from daemons import Mesos
-from framework import Framework, task
-from programs import is_real, later_releases
-from recorded_programs import LATER_MESOS
-from replay import Replay, replaying
-from znodes import layout
+from rehearsal_support.daemons import Mesos
+from rehearsal_support.framework import Framework, task
+from rehearsal_support.programs import is_real, later_releases
+from rehearsal_support.recorded_programs import LATER_MESOS
+from rehearsal_support.replay import Replay, replaying
+from rehearsal_support.znodes import layout
 
 Json = dict[str, Any]
 STATE, SCHEDULE, STATUS = "/master/state", "/master/maintenance/schedule", "/master/maintenance/status"

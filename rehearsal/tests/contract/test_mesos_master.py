@@ -6,10 +6,10 @@ import time
 
 import pytest
 import requests
-from clusters import Cluster, Workload, unique
-from framework import Framework
-from recordings import recorded
-from shapes import Shape
+from rehearsal_support.clusters import Cluster, Workload, unique
+from rehearsal_support.framework import Framework
+from rehearsal_support.recordings import recorded
+from rehearsal_support.shapes import Shape
 
 IDLE = {
     "/state": (

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from daemons import Mesos, eventually
-from framework import HEADERS, PATH, Framework, task
-from programs import is_real
-from recorded_programs import MESOS
-from replay import Replay, replaying
+from rehearsal_support.daemons import Mesos, eventually
+from rehearsal_support.framework import HEADERS, PATH, Framework, task
+from rehearsal_support.programs import is_real
+from rehearsal_support.recorded_programs import MESOS
+from rehearsal_support.replay import Replay, replaying
 
 
 @pytest.fixture

@@ -8,10 +8,10 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from clusters import Cluster, Workload, is_roomy
-from framework import Framework, post, task
-from recordings import CONVERSATION
-from shapes import Shape
+from rehearsal_support.clusters import Cluster, Workload, is_roomy
+from rehearsal_support.framework import Framework, post, task
+from rehearsal_support.recordings import CONVERSATION
+from rehearsal_support.shapes import Shape
 
 Json = dict[str, Any]
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 import requests
-from clusters import Cluster, Workload
-from recordings import recorded
-from shapes import Shape
+from rehearsal_support.clusters import Cluster, Workload
+from rehearsal_support.recordings import recorded
+from rehearsal_support.shapes import Shape
 
 IDLE = ("three-masters/slave1_state.json", "three-masters/slave2_state.json", "one-node/slave_state.json")
 BUSY = "nine-chapters/slave_state.json"

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from clusters import Cluster, unique
+from rehearsal_support.clusters import Cluster, unique
 
 LAUNCH = Path(__file__).with_name("third_party") / "launch.py"
 

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from clusters import Cluster
 from kazoo.client import KazooClient
-from recordings import recorded
-from shapes import Shape
+from rehearsal_support.clusters import Cluster
+from rehearsal_support.recordings import recorded
+from rehearsal_support.shapes import Shape
 
 RECORDED = [
     json.loads(entry["data_utf8"])

@@ -15,7 +15,7 @@ from unittest.mock import Mock
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from recordings import CONVERSATION, recorded
+from rehearsal_support.recordings import CONVERSATION, recorded
 
 from rehearsal import rpms
 from rehearsal.doubles.common.http import Request, Response

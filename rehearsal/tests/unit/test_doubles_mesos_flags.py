@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from recordings import recorded
+from rehearsal_support.recordings import recorded
 
 from rehearsal.doubles.mesos import flags
 from rehearsal.doubles.mesos.flags import MASTER, SLAVE, FlagError, Flags, duration

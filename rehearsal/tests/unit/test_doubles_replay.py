@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from known_differences import KNOWN, KnownDifference
-from recorded_programs import MARATHON
-from recordings import PAYLOADS
-from replay import Program, Replay, replaying
+from rehearsal_support.known_differences import KNOWN, KnownDifference
+from rehearsal_support.recorded_programs import MARATHON
+from rehearsal_support.recordings import PAYLOADS
+from rehearsal_support.replay import Program, Replay, replaying
 
 Json = dict[str, Any]
 RECORDINGS = [f"{file.parents[1].name}/{file.stem}" for file in PAYLOADS.glob("*/http/*.json")]
@@ -66,7 +66,7 @@ def test_a_known_difference_must_exist_and_does_not_excuse_the_real_program() ->
 
 def test_only_the_real_program_is_recorded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RUNBOOK_CONTRACT_RECORD", "1")
-    monkeypatch.setattr("replay.PAYLOADS", tmp_path)
+    monkeypatch.setattr("rehearsal_support.replay.PAYLOADS", tmp_path)
     with pytest.raises(AssertionError, match="only the real p can be recorded"):
         Replay(Program("p"), real=False).check("a", {})
     Replay(Program("p"), real=True, private={"/home/me": "/srv"}).check("a", {"body": "/home/me/file"})

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from recordings import CONVERSATION, recorded
+from rehearsal_support.recordings import CONVERSATION, recorded
 
 from rehearsal.doubles.common.resources import ResourceError, Resources, attributes, show_attribute
 

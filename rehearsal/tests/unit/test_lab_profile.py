@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from recordings import PAYLOADS
+from rehearsal_support.recordings import PAYLOADS
 
 from rehearsal.cluster import up
 from rehearsal.errors import LabError

@@ -9,15 +9,15 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-import conda_forge
 import pytest
-import real_kubernetes
 import yaml
-from export_samples import Json, docker
 
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.services.common.http.client import Endpoint
+from tests.support.programs import conda_forge
+from tests.support.programs import kubernetes as real_kubernetes
+from tests.support.samples.export import Json, docker
 
 pytestmark = [
     pytest.mark.timeout(1800),  # the first test installs the programs

@@ -9,13 +9,13 @@ import shlex
 import subprocess
 from pathlib import Path
 
-import conda_forge
 import pytest
-import real_kubernetes
-from export_samples import PASSWORD, docker
 
 from runbook.export import run
 from runbook.export.reading import sources
+from tests.support.programs import conda_forge
+from tests.support.programs import kubernetes as real_kubernetes
+from tests.support.samples.export import PASSWORD, docker
 
 pytestmark = [
     pytest.mark.timeout(1800),  # the first test installs the programs

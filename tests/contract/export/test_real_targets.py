@@ -12,17 +12,17 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-import conda_forge
 import pytest
-import real_kubernetes
 import yaml
-from export_samples import PASSWORD, PLAIN, SAMPLES, docker
-from real_kubernetes import dry_run
 
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
 from runbook.services.common.http.client import Endpoint
+from tests.support.programs import conda_forge
+from tests.support.programs import kubernetes as real_kubernetes
+from tests.support.programs.kubernetes import dry_run
+from tests.support.samples.export import PASSWORD, PLAIN, SAMPLES, docker
 
 pytestmark = [
     pytest.mark.timeout(1800),  # the first test installs the programs

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from typing import Any
 
 import pytest
-from recorded_programs import LATER_MARATHON, LATER_MESOS
-from recorded_server import serving
-from recordings import LATER_VERDICTS
+from rehearsal_support.recorded_programs import LATER_MARATHON, LATER_MESOS
+from rehearsal_support.recorded_server import serving
+from rehearsal_support.recordings import LATER_VERDICTS
 
 from runbook import errors
 from runbook.services.marathon.apps.diagnose import explain_app

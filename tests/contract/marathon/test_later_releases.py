@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 import requests
-from daemons import Mesos, eventually
-from marathons import SLEEP, Marathons, fresh
-from programs import later_releases
-from recordings import LATER_VERDICTS
+from rehearsal_support.daemons import Mesos, eventually
+from rehearsal_support.marathons import SLEEP, Marathons, fresh
+from rehearsal_support.programs import later_releases
+from rehearsal_support.recordings import LATER_VERDICTS
 
 from runbook.services.common.logs import find_milestones
 from runbook.services.marathon.apps.deployments import follow

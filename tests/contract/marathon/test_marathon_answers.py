@@ -7,8 +7,8 @@ from contextlib import ExitStack
 from typing import Any
 
 import pytest
-from recorded_programs import MARATHON
-from recorded_server import serving
+from rehearsal_support.recorded_programs import MARATHON
+from rehearsal_support.recorded_server import serving
 
 from runbook import errors
 from runbook.pages.board.readers import event_of

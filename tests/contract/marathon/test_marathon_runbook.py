@@ -8,9 +8,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from daemons import eventually
 from kazoo.client import KazooClient
-from marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
+from rehearsal_support.daemons import eventually
+from rehearsal_support.marathons import SERVE, SLEEP, Contract, Instance, Marathons, fresh
 
 from runbook._util.concurrency import poll
 from runbook.errors import AppInvalid, AppLocked, DeploymentFailed, NotFound, RequestMalformed

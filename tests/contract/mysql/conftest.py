@@ -8,15 +8,15 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-import real_mariadb
-from fleet import keep_state_at_home, running
-from mysql_bench import OPTIONS, ROOT, Bench
-from real_mysql import Mysqld, installation
 
 from runbook.operations.backup.database import part as database
 from runbook.remote.hosts import Hosts
 from runbook.services.mysql import console
 from runbook.services.mysql.dumps import ContainedServer
+from tests.support.hosts.loopback import keep_state_at_home, running
+from tests.support.programs import mariadb as real_mariadb
+from tests.support.programs.mysql import Mysqld, installation
+from tests.support.programs.mysql_bench import OPTIONS, ROOT, Bench
 
 
 class SharedServers:

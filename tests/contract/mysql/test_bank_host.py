@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from soak.bank import host
-from soak.bank.driver import Driver
-from soak.bank.judge import judge, outcome
-from soak.bank.observations import Observations, Played
-from soak.bank.schedule import Restore, Round
 
 from rehearsal.waiting import until
+from tests.soak.bank import host
+from tests.soak.bank.driver import Driver
+from tests.soak.bank.judge import judge, outcome
+from tests.soak.bank.observations import Observations, Played
+from tests.soak.bank.schedule import Restore, Round
 
 CHECKOUT = Path(__file__).parents[3]
 WITH_CTRL_C = ("env", "--default-signal=INT")

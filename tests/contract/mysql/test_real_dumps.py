@@ -20,9 +20,6 @@ from typing import Any
 
 import pymysql
 import pytest
-from backup_parts import restored, saved, summaries
-from drawn_schemas import DrawnSchema
-from mysql_bench import OPTIONS, Bench
 
 from rehearsal.waiting import until
 from runbook.errors import BackupError, HostUnreachable, NotReady
@@ -35,6 +32,9 @@ from runbook.services.mysql.client import Account
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.orphans import orphaned_tables
 from runbook.store import Identities, Store
+from tests.support.programs.mysql_bench import OPTIONS, Bench
+from tests.support.running.backup_parts import restored, saved, summaries
+from tests.support.samples.drawn_schemas import DrawnSchema
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 

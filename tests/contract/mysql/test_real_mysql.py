@@ -10,7 +10,6 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from real_mysql import Mysqld, installation
 
 from runbook.errors import EndpointUnreachable, LoginRefused, NotFound
 from runbook.findings import Finding
@@ -23,6 +22,7 @@ from runbook.services.mysql.host import MySqlContainer
 from runbook.services.mysql.rules import clients
 from runbook.services.mysql.rules.server import of_log
 from runbook.site import Site
+from tests.support.programs.mysql import Mysqld, installation
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 

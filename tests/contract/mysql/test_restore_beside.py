@@ -10,10 +10,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-import guide
 import pytest
-from backup_parts import restored, saved, summaries
-from mysql_bench import ROOT, Bench
 
 from rehearsal.waiting import until
 from runbook.errors import BackupError, StepFailed
@@ -23,6 +20,9 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.services.mysql import binary_log
 from runbook.services.mysql.steps import binary_log_options
 from runbook.store import Backup
+from tests.support import guide
+from tests.support.programs.mysql_bench import ROOT, Bench
+from tests.support.running.backup_parts import restored, saved, summaries
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 on_5_7 = pytest.mark.parametrize("flavor", ["5.7"], indirect=True)

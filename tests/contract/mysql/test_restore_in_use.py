@@ -15,9 +15,6 @@ from typing import Any
 
 import pymysql
 import pytest
-from backup_parts import summaries
-from mysql_bench import OPTIONS, Bench
-from stored_backups import way_back
 
 from rehearsal.waiting import until
 from runbook import events
@@ -38,6 +35,9 @@ from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import SqlItem
 from runbook.store import Backup, Store
+from tests.support.programs.mysql_bench import OPTIONS, Bench
+from tests.support.running.backup_parts import summaries
+from tests.support.samples.backups import way_back
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 on_5_7 = pytest.mark.parametrize("flavor", ["5.7"], indirect=True)

@@ -17,11 +17,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import registry_daemon
-from programs import real_command
-from registry_daemon import Pusher, running
+from rehearsal_support.programs import real_command
 
 from runbook.services.registry import Registry
+from tests.support.programs import registry as registry_daemon
+from tests.support.programs.registry import Pusher, running
 
 
 @pytest.fixture(scope="session")

@@ -12,21 +12,9 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-import fleet
 import pytest
-from backup_parts import restored, saved, summaries
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
-from registry_daemon import (
-    DOCKER_LIST,
-    DOCKER_MANIFEST,
-    OCI_INDEX,
-    OCI_MANIFEST,
-    Pusher,
-    digest,
-    layer,
-    running,
-)
 
 from runbook.errors import BackupError, EndpointUnreachable, StepFailed
 from runbook.operations.backup.registry.part import RegistryPart, SavedRegistry
@@ -39,6 +27,18 @@ from runbook.services.registry.manifests import SCHEMA1_SIGNED
 from runbook.services.registry.names import ImageName
 from runbook.services.registry.steps import READ_ONLY
 from runbook.store import Recipients, Store
+from tests.support.hosts import loopback as fleet
+from tests.support.programs.registry import (
+    DOCKER_LIST,
+    DOCKER_MANIFEST,
+    OCI_INDEX,
+    OCI_MANIFEST,
+    Pusher,
+    digest,
+    layer,
+    running,
+)
+from tests.support.running.backup_parts import restored, saved, summaries
 
 SETTINGS = {
     "storage": {"delete": {"enabled": True}, "cache": {"blobdescriptor": "inmemory"}},

@@ -12,10 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import fleet
 import pytest
 import requests
-from registry_daemon import DOCKER_LIST, DOCKER_MANIFEST, Pusher, Running, digest, layer, running
 
 from runbook.errors import CheckFailed, EndpointUnreachable, StepFailed
 from runbook.remote.checks import CheckOutcome, check
@@ -27,6 +25,8 @@ from runbook.services.registry.garbage import CollectGarbage, dry_run
 from runbook.services.registry.needed import NeededContent
 from runbook.services.registry.tags import DeleteImage
 from runbook.steps import api
+from tests.support.hosts import loopback as fleet
+from tests.support.programs.registry import DOCKER_LIST, DOCKER_MANIFEST, Pusher, Running, digest, layer, running
 
 REPOSITORIES = ("a", "m", "team/x", "z")
 ORPHAN = layer("orphan")

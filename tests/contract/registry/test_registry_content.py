@@ -8,7 +8,11 @@ from datetime import UTC, datetime
 
 import pytest
 import requests
-from registry_daemon import (
+
+from runbook.errors import BlobUnknown, ManifestUnknown, MountRefused, RepositoryUnknown
+from runbook.services.registry import Registry, layers_table, repositories_table, survey, tags_table
+from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest, manifest_digest
+from tests.support.programs.registry import (
     DOCKER_LIST,
     DOCKER_MANIFEST,
     OCI_INDEX,
@@ -18,10 +22,6 @@ from registry_daemon import (
     digest,
     layer,
 )
-
-from runbook.errors import BlobUnknown, ManifestUnknown, MountRefused, RepositoryUnknown
-from runbook.services.registry import Registry, layers_table, repositories_table, survey, tags_table
-from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest, manifest_digest
 
 BASE, ONE, TWO = layer("base", 4000), layer("one"), layer("two")
 

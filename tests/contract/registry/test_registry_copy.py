@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from registry_daemon import Pusher, digest, layer, running
 
 from runbook.errors import DigestMismatch
 from runbook.operations.move_registry.steps import CopiedTags, tags_of
@@ -13,6 +12,7 @@ from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.services.registry import Registry
 from runbook.steps import api
+from tests.support.programs.registry import Pusher, digest, layer, running
 
 
 def test_images_and_indexes_keep_their_digests(

@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from recorded_programs import LATER_REGISTRY, REGISTRY
-from registry_daemon import DOCKER_LIST, DOCKER_MANIFEST, OCI_INDEX, Pusher, digest, running
-from replay import Replay, replaying
+from rehearsal_support.recorded_programs import LATER_REGISTRY, REGISTRY
+from rehearsal_support.replay import Replay, replaying
+
+from tests.support.programs.registry import DOCKER_LIST, DOCKER_MANIFEST, OCI_INDEX, Pusher, digest, running
 
 LAYER = b"a layer whose digest does not depend on the version of zlib"
 NOWHERE = "sha256:" + "0" * 64

@@ -11,10 +11,6 @@ from types import SimpleNamespace
 import bcrypt
 import pytest
 import requests
-from certificates import Authority, write
-from model_host import ModelHost
-from registry_daemon import Json, Pusher, layer, running
-from token_server import TokenServer
 
 from runbook import secrets
 from runbook.causes import ClusterReading
@@ -31,6 +27,10 @@ from runbook.services.overview.status import ClusterStatus
 from runbook.services.registry import Registry, survey, tags_table
 from runbook.services.registry.rules import server
 from runbook.site import Site
+from tests.support.doubles.token_server import TokenServer
+from tests.support.models.host import ModelHost
+from tests.support.programs.registry import Json, Pusher, layer, running
+from tests.support.samples.certificates import Authority, write
 
 ONE = layer("one")
 OPERATOR, PASSWORD = "operator", "correct horse battery"

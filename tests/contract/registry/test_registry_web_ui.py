@@ -9,8 +9,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import bcrypt
-from certificates import Authority, write
-from registry_daemon import Pusher, layer, running
 
 from rehearsal.doubles.registry_web.server import Server, Settings
 from runbook.secrets import Secret
@@ -18,6 +16,8 @@ from runbook.services.common.http.client import Endpoint
 from runbook.services.registry import Registry
 from runbook.services.registry_web.checks import compare
 from runbook.services.registry_web.client import read_listing
+from tests.support.programs.registry import Pusher, layer, running
+from tests.support.samples.certificates import Authority, write
 
 USER, PASSWORD = "reader", "horse-battery"
 

@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from typing import Any
 
 import pymysql
-from asking import wait_for
+
+from tests.support.lab.asking import wait_for
 
 from .target import HOME, Target
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from soak.schedule import HOSTS
+from tests.soak.schedule import HOSTS
 
 from .target import HOME, Target
 

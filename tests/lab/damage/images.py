@@ -9,8 +9,9 @@ from typing import Any
 from urllib.parse import urljoin
 
 import requests
-from asking import PATIENCE, wait_for
-from soak.cluster import REGISTRY_PORT
+
+from tests.soak.cluster import REGISTRY_PORT
+from tests.support.lab.asking import PATIENCE, wait_for
 
 from .target import HOME, Target
 

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from asking import PATIENCE, wait_for
 from kazoo.client import KazooClient
-from soak.cluster import PORTS, Cluster
-from soak.schedule import HOSTS
+
+from tests.soak.cluster import PORTS, Cluster
+from tests.soak.schedule import HOSTS
+from tests.support.lab.asking import PATIENCE, wait_for
 
 from .files import DIRECTORIES
 from .target import HOME, Target

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Any
 
-from soak.cluster import Cluster
+from tests.soak.cluster import Cluster
 
 HOME = "node1"
 """The host of MySQL, the registry and the data directories."""

@@ -18,7 +18,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-import conda_forge
 from docker.models.containers import Container
 from docker.types import Mount
 
@@ -26,6 +25,7 @@ from rehearsal import Lab, Node, image, network, nodes
 from rehearsal.archive import Entry, digest, pack, tree
 from rehearsal.waiting import concurrently, turn, until
 from runbook.site import Site
+from tests.support.programs import conda_forge
 
 _PACKAGES = ("kubernetes-server=1.34", "kubernetes-node=1.34", "kubernetes-client=1.34", "etcd", "coredns")
 _LABEL = "runbook.lab.kubernetes"

@@ -11,9 +11,8 @@ import shutil
 from dataclasses import dataclass
 from typing import Any
 
-import conda_forge
-
-from kubernetes.cluster import Cluster
+from tests.lab.kubernetes.cluster import Cluster
+from tests.support.programs import conda_forge
 
 Json = dict[str, Any]
 

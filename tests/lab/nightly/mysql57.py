@@ -16,10 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import conda_forge
 import pymysql
-from asking import wait_for
-from chapters import changed, recording
 
 from rehearsal import Lab
 from runbook._util.hashing import file_sha256, sha256
@@ -28,6 +25,9 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import steps
 from runbook.services.mysql.chapter import MySql
 from runbook.site import Site
+from tests.support.lab.asking import wait_for
+from tests.support.lab.chapters import changed, recording
+from tests.support.programs import conda_forge
 
 APP, HOST, VOLUME, TAG = "mysql57", "node2", "/opt/mysql57", "lab/mysql:5.7.20"
 SHOP = (

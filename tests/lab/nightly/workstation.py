@@ -14,11 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import conda_forge
-import guide
 import yaml
-from asking import wait_for
-from chapters import CHECKOUT
 from docker.errors import NotFound
 from docker.models.containers import Container
 
@@ -26,6 +22,10 @@ from rehearsal import Lab, engine
 from rehearsal.archive import Entry, pack
 from rehearsal.waiting import until
 from runbook.site import Site
+from tests.support import guide
+from tests.support.lab.asking import wait_for
+from tests.support.paths import CHECKOUT
+from tests.support.programs import conda_forge
 
 from . import mysql57
 

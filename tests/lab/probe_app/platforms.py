@@ -10,15 +10,15 @@ from base64 import b64decode
 from dataclasses import dataclass
 from pathlib import Path
 
-import conda_forge
 import requests
 from docker.models.containers import Container
-from kubernetes.cluster import Cluster
 
-from probe_app.definitions import FILE_PORT, IMAGE, PREFIX, SECRET
 from rehearsal import Lab
 from runbook.export.report.result import ExportReport
 from runbook.services.marathon.client import Marathon
+from tests.lab.kubernetes.cluster import Cluster
+from tests.lab.probe_app.definitions import FILE_PORT, IMAGE, PREFIX, SECRET
+from tests.support.programs import conda_forge
 
 Facts = dict[str, str]
 

@@ -9,11 +9,6 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from kubernetes.cluster import Cluster
-
-from probe_app import definitions
-from probe_app.definitions import FILE_PORT, FILE_SERVER, FILES, IMAGE, PREFIX, UPDATED, Json
-from probe_app.platforms import Facts, OnCompose, OnKubernetes, OnMarathon, Platform
 from rehearsal import Lab, image
 from rehearsal.archive import Entry, pack, tree
 from rehearsal.waiting import concurrently, until
@@ -25,6 +20,10 @@ from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 from runbook.site.source import ParameterFile
+from tests.lab.kubernetes.cluster import Cluster
+from tests.lab.probe_app import definitions
+from tests.lab.probe_app.definitions import FILE_PORT, FILE_SERVER, FILES, IMAGE, PREFIX, UPDATED, Json
+from tests.lab.probe_app.platforms import Facts, OnCompose, OnKubernetes, OnMarathon, Platform
 
 T = TypeVar("T")
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from asking import wait_for
-from soak.cluster import REGISTRY_PORT, Cluster
-from soak.schedule import HOSTS
-
-from troubles.trouble import HOST, Action, Trouble
+from tests.lab.troubles.trouble import HOST, Action, Trouble
+from tests.soak.cluster import REGISTRY_PORT, Cluster
+from tests.soak.schedule import HOSTS
+from tests.support.lab.asking import wait_for
 
 APP = "/troubled"
 IMAGE = "lab/userland:1"

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from soak.cluster import REGISTRY_PORT, Cluster
-
-from troubles import apps
-from troubles.hosts import registry_is_silent
-from troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, on, put_back, succeeds
+from tests.lab.troubles import apps
+from tests.lab.troubles.hosts import registry_is_silent
+from tests.lab.troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, on, put_back, succeeds
+from tests.soak.cluster import REGISTRY_PORT, Cluster
 
 SETTINGS = "/etc/docker/daemon.json"
 RESTART = "systemctl reset-failed docker.service docker.socket; systemctl restart docker"

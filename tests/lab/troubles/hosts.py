@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from soak.cluster import REGISTRY_PORT, Cluster
-
-from troubles import zookeeper
-from troubles.trouble import ADDRESS, HOST, Choice, Trouble, fails, keep, keeps_ending, on, put_back, succeeds
-from troubles.zookeeper import DATA, PROCESS, START, START_IN_VAIN, STOP
+from tests.lab.troubles import zookeeper
+from tests.lab.troubles.trouble import ADDRESS, HOST, Choice, Trouble, fails, keep, keeps_ending, on, put_back, succeeds
+from tests.lab.troubles.zookeeper import DATA, PROCESS, START, START_IN_VAIN, STOP
+from tests.soak.cluster import REGISTRY_PORT, Cluster
 
 WORK = "/var/lib/mesos"
 OLD_RUN = f"{WORK}/slaves/old-S0/frameworks/old-0000/executors/batch.1/runs/1"

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from soak.cluster import Cluster
-from soak.schedule import HOSTS
-
-from troubles import apps
-from troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, keeps_ending, on, put_back
+from tests.lab.troubles import apps
+from tests.lab.troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, keeps_ending, on, put_back
+from tests.soak.cluster import Cluster
+from tests.soak.schedule import HOSTS
 
 RESOURCES = "/etc/mesos-slave/resources"
 CONTAINERIZERS = "/etc/mesos-slave/containerizers"

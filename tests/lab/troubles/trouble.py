@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from soak.cluster import Cluster, NodeError
+from tests.soak.cluster import Cluster, NodeError
 
 Action = Callable[[Cluster], object]
 Condition = Callable[[Cluster], object]

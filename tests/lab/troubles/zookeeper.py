@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from soak.cluster import Cluster
-
-from troubles.trouble import HOST, Choice, Trouble, in_turn, keep, on, put_back
+from tests.lab.troubles.trouble import HOST, Choice, Trouble, in_turn, keep, on, put_back
+from tests.soak.cluster import Cluster
 
 DATA = "/var/lib/zookeeper"
 SCRIPT = "/usr/hdp/2.4.0.0-169/zookeeper/bin/zkServer.sh"

@@ -22,12 +22,9 @@ import paramiko
 import pymysql
 import yaml
 
-TESTS = Path(__file__).resolve().parents[2]
-sys.path += [str(TESTS), str(TESTS / "contract" / "mysql")]  # their modules import each other as under pytest
-
-import real_mariadb  # noqa: E402
-import real_mysql  # noqa: E402
-from sshserver import SshServer  # noqa: E402
+from tests.support.hosts.ssh_server import SshServer
+from tests.support.programs import mariadb as real_mariadb
+from tests.support.programs import mysql as real_mysql
 
 SERVERS = ("5.7", "mariadb")
 PASSWORD = "RUNBOOK_MYSQL_ROOT_PASSWORD"

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site
 
 from runbook.errors import AppLocked, GateRefused, StepFailed
 from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
@@ -15,6 +14,7 @@ from runbook.remote.results import StepResult
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 from runbook.steps import api
+from tests.support.doubles.marathon import FakeMarathon, marathon_site
 
 YES = Approval(yes=True)
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from mesos_site import site
-from model_host import on_models
-from model_mesos import MesosHost
 
 from runbook.errors import StepFailed
 from runbook.facts.logs import LogEnd, LogLines
 from runbook.pages.board.output import BYTES, tail
 from runbook.remote.hosts import Hosts
+from tests.support.models.host import on_models
+from tests.support.models.mesos import MesosHost
+from tests.support.samples.mesos_site import site
 
 
 def test_the_output_is_read_below_the_work_dir_of_the_slave(monkeypatch: pytest.MonkeyPatch) -> None:

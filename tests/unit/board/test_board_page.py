@@ -8,9 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_marathon import marathon_site, parameters
-from mesos_payloads import text
-from page_widgets import html_of, labelled, until
 
 from benchmarks.board import open_page, site_of
 from benchmarks.mesos_tables import big_state
@@ -23,6 +20,9 @@ from runbook.pages.board.state import MesosState, decode_state
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer
+from tests.support.doubles.marathon import marathon_site, parameters
+from tests.support.recorded.mesos import text
+from tests.support.running.page_widgets import html_of, labelled, until
 
 
 @pytest.fixture(scope="module")

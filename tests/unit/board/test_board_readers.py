@@ -11,15 +11,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from docker_payloads import NO_DOCKER, with_a_task
-from fake_marathon import marathon_site, site_of
-from fake_registry import FakeRegistry
-from given_facts import on_hosts
-from loopback import Loopback, Piece, Request, Silence, answer
-from mesos_payloads import text
-from mesos_site import site as mesos_site
-from zookeeper_payloads import recorded as text_of
-from zookeeper_payloads import site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, UnexpectedAnswer
 from runbook.facts import Unknown
@@ -35,6 +26,15 @@ from runbook.services.common.http.client import Answer
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
+from tests.support.doubles.http_server import Loopback, Piece, Request, Silence, answer
+from tests.support.doubles.marathon import marathon_site, site_of
+from tests.support.doubles.registry import FakeRegistry
+from tests.support.models.given_facts import on_hosts
+from tests.support.recorded.docker import NO_DOCKER, with_a_task
+from tests.support.recorded.mesos import text
+from tests.support.recorded.zookeeper import recorded as text_of
+from tests.support.recorded.zookeeper import site
+from tests.support.samples.mesos_site import site as mesos_site
 
 ENSEMBLE = site()
 STATE = "one-node/master_state.json"

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from page_widgets import until
 
 from runbook.errors import EndpointUnreachable
 from runbook.pages.board import sources
 from runbook.pages.board.sources import Source
+from tests.support.running.page_widgets import until
 
 Start = Callable[..., Source[Any]]
 

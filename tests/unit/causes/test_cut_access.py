@@ -10,12 +10,12 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 import pytest
-from fleet import Fleet
 
 from runbook.causes import Area, ClusterReading
 from runbook.causes.diagnosis import Diagnosis, check_everything, find_causes
 from runbook.findings import NO_ACCESS_ID, Severity
 from runbook.site import Site
+from tests.support.hosts.loopback import Fleet
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker", "registry"]
 Search = Callable[[ClusterReading], Diagnosis]

@@ -8,8 +8,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from model_host import ModelHost
-from model_system import with_system
 
 from runbook.causes import Area, ClusterReading, KnownCause, cluster_rule
 from runbook.causes.diagnosis import Diagnosis, run_rules
@@ -30,6 +28,8 @@ from runbook.services.overview.rules import access
 from runbook.services.zookeeper import checks
 from runbook.services.zookeeper.rules.quorum import quorum
 from runbook.site import Site
+from tests.support.models.host import ModelHost
+from tests.support.models.system import with_system
 
 NAMES = ("node1", "node2", "node3")
 LINES = [f"- {{name: {name}, address: 127.0.0.{name[-1]}, roles: [zookeeper, docker]}}" for name in NAMES]

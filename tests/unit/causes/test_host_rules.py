@@ -12,11 +12,6 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from local_host import LocalHost
-from model_cluster import ModelCluster
-from model_docker import running_docker, silenced
-from model_host import ModelHost
-from model_system import with_system
 from paramiko.ssh_exception import NoValidConnectionsError
 
 from runbook.causes import Kind
@@ -34,6 +29,11 @@ from runbook.findings import Finding, Severity
 from runbook.operations.cluster_check.measured import measured
 from runbook.services.overview.rules import access, certificates, clocks, disks, kernel, network
 from runbook.site import Site
+from tests.support.hosts.local import LocalHost
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.docker import running_docker, silenced
+from tests.support.models.host import ModelHost
+from tests.support.models.system import with_system
 
 NOW = 1_796_070_400.0
 SITE = Site.parse(

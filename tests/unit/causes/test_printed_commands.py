@@ -11,10 +11,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from model_cluster import ModelCluster
-from model_daemons import install_mesos
-from model_docker import run_in_container, running_docker, stop_container
-from model_host import STARTED, ModelHost, on_models
 
 from runbook.causes import logged
 from runbook.causes.catalogue import causes_of
@@ -39,6 +35,10 @@ from runbook.services.mesos.rules.daemons import MasterDaemon
 from runbook.services.mesos.steps import UpgradeOrder
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.daemons import install_mesos
+from tests.support.models.docker import run_in_container, running_docker, stop_container
+from tests.support.models.host import STARTED, ModelHost, on_models
 
 SERVICES = Path(__file__).parents[3] / "runbook" / "services"
 ROLES = "[zookeeper, mesos_master, mesos_slave, marathon, docker]"

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
-from recorded_cluster.recording import ClusterRecording, load_all
-from recorded_cluster.replay import NOT_RECORDED, replay
 
 from runbook.causes import ClusterReading
 from runbook.causes.diagnosis import check_everything
 from runbook.findings import Finding, Severity
 from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
+from tests.support.recorded.cluster.recording import ClusterRecording, load_all
+from tests.support.recorded.cluster.replay import NOT_RECORDED, replay
 
 ARCHIVE = Path(__file__).parents[2] / "payloads/troubles/recordings.tar.xz"
 

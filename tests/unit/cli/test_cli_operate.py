@@ -17,7 +17,6 @@ import pandas as pd
 import pytest
 from click.shell_completion import ShellComplete
 from click.testing import CliRunner, Result
-from notebook_runs import SITE, kernel_environment
 
 from runbook import chapters, events, own
 from runbook.cli import main
@@ -33,6 +32,7 @@ from runbook.site.arguments import OperationArguments, validated
 from runbook.views.headroom import Gauge, Headroom
 from runbook.views.lines import plain
 from runbook.views.tables import Table
+from tests.support.running.notebook_runs import SITE, kernel_environment
 
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
 SURVEY = '''

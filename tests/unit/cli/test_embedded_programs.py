@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 import requests
-from console_server import free_port, serving
-from fleet_commands import machine
-from fleet_sites import applied, working_directory
-from loopback import Loopback, answer
 from nbformat.v4 import new_code_cell, new_notebook
-from notebook_runs import FIXTURES
-from open_site import opened
 
 from runbook.rollout.kernels.engine import RunbookEngine
 from runbook.rollout.kernels.kernel import NotebookKernel
+from tests.support.doubles.http_server import Loopback, answer
+from tests.support.running.console_server import free_port, serving
+from tests.support.running.fleet_commands import machine
+from tests.support.running.notebook_runs import FIXTURES
+from tests.support.running.open_site import opened
+from tests.support.samples.fleet_sites import applied, working_directory
 
 pytestmark = pytest.mark.slow
 

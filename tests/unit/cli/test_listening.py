@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from listening import NETWORK, OWN, UNSHARE
-from notebook_runs import FIXTURES
-from test_cli_output import commands
 
 from runbook.cli import main
+from tests.support.running.listening import NETWORK, OWN, UNSHARE
+from tests.support.running.notebook_runs import FIXTURES
+from tests.unit.cli.test_cli_output import commands
 
 ROOT = Path(__file__).parents[3]
 STARTED = (
@@ -87,7 +87,7 @@ def variables() -> dict[str, str]:
     """Return the environment in a namespace, from which no proxy can be reached."""
     kept = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     kept.pop("RUNBOOK_RECORD", None)
-    return kept | {"PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin", "PYTHONPATH": f"{ROOT / 'tests'}:{FIXTURES}"}
+    return kept | {"PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin", "PYTHONPATH": f"{ROOT}:{FIXTURES}"}
 
 
 @pytest.fixture
@@ -95,7 +95,7 @@ def observe(namespaces: None, tmp_path: Path) -> Observe:
     def run(command: str) -> dict[str, Any]:
         words = command.replace("SCHEDULER", OWN).split()
         done = subprocess.run(
-            [*UNSHARE, sys.executable, Path(__file__).parents[1] / "listening.py", *words],
+            [*UNSHARE, sys.executable, "-m", "tests.support.running.listening", *words],
             cwd=tmp_path,
             env=variables() | {"HOME": str(tmp_path), "TMPDIR": str(tmp_path)},
             capture_output=True,

@@ -9,7 +9,6 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from fake_registry import FakeRegistry
 
 from runbook import events
 from runbook._util.concurrency import poll
@@ -26,6 +25,7 @@ from runbook.services.registry import Registry
 from runbook.services.registry.garbage import CollectGarbage, Garbage, GarbageBlob
 from runbook.services.registry.tags import DeleteImage
 from runbook.site import Site
+from tests.support.doubles.registry import FakeRegistry
 
 SITE = """\
 name: console-test

@@ -10,9 +10,6 @@ from typing import Any
 
 import ipywidgets
 import pytest
-from fake_registry import FakeRegistry, digest
-from page_widgets import until, widgets
-from registry_site import site
 
 from runbook.errors import DeleteDisabled, EndpointUnreachable, GateRefused
 from runbook.pages.console import page as page_module
@@ -24,6 +21,9 @@ from runbook.pages.workers import CancelToken, Worker
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult, StepResult
 from runbook.steps import api
+from tests.support.doubles.registry import FakeRegistry, digest
+from tests.support.running.page_widgets import until, widgets
+from tests.support.samples.registry_site import site
 
 SITE = site()
 Open = Callable[..., ConsolePage]

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import requests
 from click.testing import CliRunner, Result
-from console_server import Console, free_port, serving, site
-from loopback import Loopback, answer
 
 from runbook.cli import main
 from runbook.pages import server
+from tests.support.doubles.http_server import Loopback, answer
+from tests.support.running.console_server import Console, free_port, serving, site
 
 PING = answer(200, {}, **{"Docker-Distribution-Api-Version": "registry/2.0"})
 UPGRADE = {

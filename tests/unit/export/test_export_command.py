@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
-from export_samples import POD, SAMPLES, docker
-from loopback import Loopback, Piece, Request, answer
 
 from runbook.cli import main
 from runbook.operations.backup.apps.part import ENTRY
 from runbook.store import Recipients, Store
+from tests.support.doubles.http_server import Loopback, Piece, Request, answer
+from tests.support.samples.export import POD, SAMPLES, docker
 
 DIGEST = "sha256:" + "a" * 64
 

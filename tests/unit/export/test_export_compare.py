@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from loopback import Loopback, answer
 
 from runbook.cli import main
 from runbook.errors import ParameterError
 from runbook.export import compare
 from runbook.export.reading import sources
 from runbook.site import Site
+from tests.support.doubles.http_server import Loopback, answer
 
 COMMAND = {"protocol": "COMMAND", "command": {"value": "true"}}
 

@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import CliRunner, Result
-from export_samples import docker
-from needs import needs_program
 
 from runbook.cli import main
 from runbook.export.data import FILL, check_script
+from tests.support.needs import needs_program
+from tests.support.samples.export import docker
 
 Shell = Callable[..., subprocess.CompletedProcess[bytes]]
 

@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 import yaml
-from export_samples import DATABASE, IDS, PASSWORD, PLAIN, POD, SAMPLES, WEB, Json, docker
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
@@ -26,6 +25,7 @@ from runbook.export.reading.sources import SourceContent
 from runbook.export.report.result import ExportReport
 from runbook.export.yaml_text import documents
 from runbook.site.source import ParameterFile
+from tests.support.samples.export import DATABASE, IDS, PASSWORD, PLAIN, POD, SAMPLES, WEB, Json, docker
 
 TARGETS = ("kubernetes", "compose")
 STEADY = settings(max_examples=100, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))

@@ -8,10 +8,6 @@ from typing import Any
 
 import pytest
 import yaml
-from docker_payloads import NO_DOCKER
-from export_samples import PASSWORD, Json, docker
-from given_facts import Printed, files_shown, on_hosts, printing
-from mesos_site import site as mesos_site
 
 from runbook.errors import ParameterError
 from runbook.export import addresses, run
@@ -28,6 +24,10 @@ from runbook.facts.system import ReaderId
 from runbook.remote.hosts import Hosts
 from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest
 from runbook.site.source import ParameterFile
+from tests.support.models.given_facts import Printed, files_shown, on_hosts, printing
+from tests.support.recorded.docker import NO_DOCKER
+from tests.support.samples.export import PASSWORD, Json, docker
+from tests.support.samples.mesos_site import site as mesos_site
 
 TARGETS = ("kubernetes", "compose")
 PUBLIC = {"HAPROXY_GROUP": "external", "HAPROXY_0_VHOST": "a.test"}

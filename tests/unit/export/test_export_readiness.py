@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 import yaml
-from export_samples import Json, docker
 
 from runbook.errors import BackupError
 from runbook.export import run
@@ -18,6 +17,7 @@ from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
 from runbook.operations.bundle.archive import Member
 from runbook.operations.bundle.screening import require_no_secrets
+from tests.support.samples.export import Json, docker
 
 on_both = pytest.mark.parametrize("target", ["kubernetes", "compose"])
 

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import CliRunner, Result
-from export_samples import DATABASE, POD, Json, docker
 
 from runbook.cli import main
 from runbook.site.apps import read_app
+from tests.support.samples.export import DATABASE, POD, Json, docker
 
 LOGS = {"containerPath": "/logs", "hostPath": "/var/log/web", "mode": "RW"}
 CERTIFICATES = {"containerPath": "/certs", "hostPath": "/etc/ssl/certs", "mode": "RO"}

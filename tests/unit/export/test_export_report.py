@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from export_samples import DATABASE, PASSWORD, PLAIN, POD, SAMPLES, WEB, docker
 
 from runbook.cli import main
 from runbook.export import run  # noqa: F401  its modules define the causes
 from runbook.export.ledger import CAUSES, leaves
+from tests.support.samples.export import DATABASE, PASSWORD, PLAIN, POD, SAMPLES, WEB, docker
 
 EARLIER = Path(__file__).parents[2] / "payloads" / "exports"
 TARGETS = ("kubernetes", "compose")

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 import yaml
-from export_samples import PASSWORD, Json, docker
-from test_export_fields import TARGETS, convert, expanded, objects, services
 
 from rehearsal.archive import Entry, pack
 from runbook.export import run, shell_secrets
 from runbook.export.ledger import Ledger
 from runbook.export.model import SANDBOX, SecretKey
+from tests.support.samples.export import PASSWORD, Json, docker
+from tests.unit.export.test_export_fields import TARGETS, convert, expanded, objects, services
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 URI = "http://files.test/a.tgz"

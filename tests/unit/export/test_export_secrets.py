@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from export_samples import PASSWORD, docker
 
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
+from tests.support.samples.export import PASSWORD, docker
 
 
 @pytest.fixture(autouse=True)

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 import yaml
-from export_samples import PASSWORD, Json, docker
 
 from runbook.errors import ParameterError
 from runbook.export import run
 from runbook.export.reading import sources
+from tests.support.samples.export import PASSWORD, Json, docker
 
 PUBLIC = {"HAPROXY_GROUP": "external", "HAPROXY_0_VHOST": "a.test"}
 REDIRECTING = {**PUBLIC, "HAPROXY_0_REDIRECT_TO_HTTPS": "true"}

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from model_docker import run_in_container, running_docker, silenced
-from model_host import ModelHost
 
 from runbook.services.common.daemon.launch import LaunchQuery
+from tests.support.models.docker import run_in_container, running_docker, silenced
+from tests.support.models.host import ModelHost
 
 QUERY = LaunchQuery("mesos-master", "mesos-master")
 MOUNTS = {"/var/lib": "/srv/lib", "/var/lib/mesos/": "/srv/master"}

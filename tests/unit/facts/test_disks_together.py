@@ -7,10 +7,10 @@ import shutil
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost, write_program
 
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.disks import Disk
+from tests.support.hosts.local import LocalHost, write_program
 
 
 def with_df(directory: Path, prologue: str) -> HostFacts:

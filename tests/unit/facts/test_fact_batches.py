@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost
 
 from runbook.facts import Found, Missing
 from runbook.facts.fact import AnyFact, Fetched
@@ -20,6 +19,7 @@ from runbook.facts.system import ProgramPath
 from runbook.facts.units import Unit
 from runbook.remote.engine.fetching import script_of
 from runbook.remote.ssh.shell import Piece, question
+from tests.support.hosts.local import LocalHost
 
 Calls = Callable[..., list[str]]
 

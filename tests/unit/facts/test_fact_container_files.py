@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from given_facts import printing
-from local_host import PRESENT, LocalHost
 
 from runbook.facts import Fact, HostFacts, Unknown
 from runbook.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
 from runbook.facts.containers import AllContainers, ContainerLog
 from runbook.facts.fact import Fetched
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.given_facts import printing
 
 
 def with_docker(directory: Path, script: str) -> HostFacts:

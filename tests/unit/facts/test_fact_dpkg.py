@@ -14,7 +14,6 @@ from dataclasses import asdict
 from pathlib import Path
 
 import pytest
-from needs import Need, needs_program, needs_root
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
@@ -28,6 +27,7 @@ from runbook.facts.packages import (
     PackageVersion,
 )
 from runbook.facts.system import HostPlatform, Platform, SupportLevel, support_for
+from tests.support.needs import Need, needs_program, needs_root
 
 RECORDING = Path(__file__).parents[2] / "payloads" / "dpkg-1.21" / "answers.json"
 UNIT = "/lib/systemd/system/mesos-master.service"

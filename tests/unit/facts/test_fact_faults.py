@@ -8,10 +8,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
-from given_facts import printing
-from local_host import LocalHost, write_program
-from scripts_sent import kinds
 
 from runbook.errors import ApplyFailed
 from runbook.facts import Fact, FactUnknown, Found, Unknown
@@ -69,6 +65,10 @@ from runbook.facts.yum import OfferedPackage
 from runbook.remote.engine import fetching
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.daemon.steps import BlockUnitStart
+from tests.support.hosts.local import LocalHost, write_program
+from tests.support.hosts.loopback import Fleet
+from tests.support.lint.scripts_sent import kinds
+from tests.support.models.given_facts import printing
 
 FIND = ("find", "grep", "base64")
 PROGRAMS = {

@@ -8,7 +8,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from local_host import ME, SHELLS, LocalHost
 
 from runbook._util.hashing import sha256
 from runbook.facts import FactUnknown, Found, HostFacts, Missing, Unknown
@@ -25,6 +24,7 @@ from runbook.facts.files import (
 from runbook.facts.paths import LARGEST
 from runbook.facts.processes import CommandLines, Environments, Process, Processes
 from runbook.facts.system import Clock, ReaderId
+from tests.support.hosts.local import ME, SHELLS, LocalHost
 
 NAMES = ("a name: $(x) *", "-e", "it's", 'a"b\\c', "line\nbreak", "tab\t", "冰", "status", "a: Permission denied")
 CONTENTS = (b"", b"a\n\nb", b"\n", b"\0", b"\0\0", b"a\0", b"\0a\0\0", b"/proc/uptime\x001 1\0", bytes(range(256)))

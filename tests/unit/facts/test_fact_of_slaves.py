@@ -7,14 +7,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from given_facts import printing
-from local_host import LocalHost
 
 from runbook.facts import Unknown
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import matching_files
 from runbook.facts.logs import MatchingLines
 from runbook.facts.system import BOOT_ID, Capacity, ProgramVersion
+from tests.support.hosts.local import LocalHost
+from tests.support.models.given_facts import printing
 
 
 @pytest.mark.parametrize("fact", [Capacity(), ProgramVersion("mesos-slave"), MatchingLines("/log", ("a",))])

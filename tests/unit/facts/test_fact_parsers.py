@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import json
 
-from docker_payloads import CONTAINERS, recorded
-from given_facts import of_centos7, printing
-
 import runbook
 from runbook.facts import Found, Missing, Unknown
 from runbook.facts.containers import InspectedContainer, RunningContainers
@@ -16,6 +13,8 @@ from runbook.facts.host import FactBatch
 from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import ListeningSockets
 from runbook.facts.units import Unit
+from tests.support.models.given_facts import of_centos7, printing
+from tests.support.recorded.docker import CONTAINERS, recorded
 
 
 def test_the_released_function_of_this_name_still_works() -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from given_facts import of_centos7, printing
 
 from runbook.facts import Found, Missing, Unknown
 from runbook.facts.fact import AnyFact, Fetched
@@ -15,6 +14,7 @@ from runbook.facts.packages import (
     PackageFiles,
     PackageVersion,
 )
+from tests.support.models.given_facts import of_centos7, printing
 
 FACTS = (InstalledPackage("mesos"), PackageFiles("mesos"), ChangedFiles("mesos"), OwningPackage("/usr/bin/mesos"))
 NOT_INSTALLED = "package mesos is not installed\n"

@@ -7,9 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 import pytest
-from fleet import Fleet
-from given_facts import printing
-from model_host import ModelHost, on_models
 
 from runbook.errors import ApplyFailed
 from runbook.facts import Unknown
@@ -19,6 +16,9 @@ from runbook.remote.engine.step import Change, ProbedState, Step, host_of
 from runbook.remote.modes import Mode, Status
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Service
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.given_facts import printing
+from tests.support.models.host import ModelHost, on_models
 
 
 @dataclass(frozen=True)

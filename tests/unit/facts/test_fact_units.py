@@ -7,9 +7,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from given_facts import of_centos7, printing, unit_shown
-from local_host import LocalHost
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts import Found, Missing, Unknown
@@ -18,6 +15,9 @@ from runbook.facts.host import FactBatch
 from runbook.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit
 from runbook.remote.engine.step import Change, state_on
 from runbook.steps import Service, services
+from tests.support.hosts.local import LocalHost
+from tests.support.models.given_facts import of_centos7, printing, unit_shown
+from tests.support.models.host import ModelHost
 
 Recorded = Callable[[str], Fetched]
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from docker_payloads import recorded
-from given_facts import printing
 
 from runbook.facts import Found, Missing, Unknown
 from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import DirectoryLabels
 from runbook.facts.images import ListedImages
+from tests.support.models.given_facts import printing
+from tests.support.recorded.docker import recorded
 
 
 @pytest.mark.parametrize(

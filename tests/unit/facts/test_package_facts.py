@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from given_facts import of_centos7, printing
 
 from runbook.facts import Found, Missing, Unknown
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.packages import ChangedFile, PackageBuild, PackageHeader, ProvidedVersions, Providers
 from runbook.facts.yum import Offer, OfferedPackage
+from tests.support.models.given_facts import of_centos7, printing
 
 RECORDED = Path(__file__).parents[2] / "payloads" / "yum-3.4.3"
 ENGINE = OfferedPackage("docker-engine")

@@ -7,11 +7,11 @@ import socket
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost, write_program
 
 from runbook.facts import Found, Missing, Unknown
 from runbook.facts.processes import OpenFiles
 from runbook.facts.reaching import ConnectionFault
+from tests.support.hosts.local import LocalHost, write_program
 
 
 def test_an_open_and_a_closed_port(tmp_path: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from model_host import ModelHost
 
 from runbook.facts import FactUnknown, Found, Missing, Unknown
 from runbook.facts.disks import QuickUsage, XfsHasFileTypes
@@ -17,6 +16,7 @@ from runbook.facts.packages import PackageVersion, RpmFile
 from runbook.facts.processes import Process, WorkingDirectories
 from runbook.facts.system import LoadableModule, ProgramPath, SystemName, Uname, loopback_names
 from runbook.facts.units import FailedUnits, SystemState
+from tests.support.models.host import ModelHost
 
 FAILED = "UNIT LOAD ACTIVE SUB DESCRIPTION\n● kdump.service loaded failed failed Crash\n\n1 loaded units listed.\n"
 ALIAS = "192.0.2.1   STREAM a.example\n192.0.2.1   DGRAM\n"

@@ -7,15 +7,15 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from given_facts import printing
-from local_host import ME, PRESENT, LocalHost
-from needs import needs_root
 
 from runbook.facts import Found, HostFacts, Missing, Unknown
 from runbook.facts.fact import AnyFact, Fetched
 from runbook.facts.files import FileEnds
 from runbook.facts.names import NameAddresses, resolved_names
 from runbook.facts.users import DeniedPaths, UserName, reader_name
+from tests.support.hosts.local import ME, PRESENT, LocalHost
+from tests.support.models.given_facts import printing
+from tests.support.needs import needs_root
 
 
 @pytest.fixture(params=PRESENT)

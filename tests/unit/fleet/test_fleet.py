@@ -11,8 +11,6 @@ from pathlib import Path
 import nbformat
 import pytest
 from click.testing import CliRunner
-from fleet_commands import machine
-from fleet_sites import working_directory
 from rich.console import Console
 
 from runbook.cli import main
@@ -31,6 +29,8 @@ from runbook.remote.modes import Mode
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.site import Site
 from runbook.workspace import layout
+from tests.support.running.fleet_commands import machine
+from tests.support.samples.fleet_sites import working_directory
 
 ROOT = Path(__file__).parents[3]
 RELEASED = ROOT / "tests/payloads/fleet/format-1"

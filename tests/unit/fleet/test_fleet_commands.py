@@ -14,14 +14,14 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from fleet_commands import PATIENCE, Command, Machine, machine, tls_options
-from fleet_sites import applied, working_directory
 
 from rehearsal.waiting import until
 from runbook.cli import main
 from runbook.fleet import FleetRun
 from runbook.records import record
 from runbook.records.process import start_time
+from tests.support.running.fleet_commands import PATIENCE, Command, Machine, machine, tls_options
+from tests.support.samples.fleet_sites import applied, working_directory
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("shared_site_server")]
 

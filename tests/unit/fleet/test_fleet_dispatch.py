@@ -9,8 +9,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 from distributed import KilledWorker
-from fleet_scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
-from fleet_sites import working_directory
 from rich.console import Console
 
 from runbook.fleet import FleetRun, dispatch, roster, station
@@ -25,6 +23,8 @@ from runbook.records import closing as closing_records
 from runbook.records import files, record
 from runbook.remote.modes import Mode
 from runbook.site import Site
+from tests.support.doubles.scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
+from tests.support.samples.fleet_sites import working_directory
 
 REMOTE = FleetAccess(scheduler="tls://scheduler:1", worker_timeout=0)
 

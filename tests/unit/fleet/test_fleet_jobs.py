@@ -9,13 +9,13 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from fleet_sites import applied, working_directory
 
 from runbook.errors import RunbookError
 from runbook.fleet import sites, station
 from runbook.fleet.job import SiteAnswer, SiteJob
 from runbook.fleet.order import FleetOrder
 from runbook.records import record
+from tests.support.samples.fleet_sites import applied, working_directory
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900), pytest.mark.usefixtures("shared_site_server")]
 RECORDS = Path("outputs/sites/a")

@@ -11,10 +11,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-import sample_records as samples
 from click.testing import CliRunner
-from fleet_scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
-from fleet_sites import working_directory
 
 from runbook.cli import main
 from runbook.findings import Finding
@@ -24,6 +21,9 @@ from runbook.fleet.order import FleetOrder
 from runbook.fleet.results import SiteResult
 from runbook.fleet.waves import ErrorBudget
 from runbook.remote.modes import Mode
+from tests.support.doubles.scheduler import FAILED, OK, SOFTWARE, Scheduler, worker
+from tests.support.samples import records as samples
+from tests.support.samples.fleet_sites import working_directory
 
 PAYLOADS = Path(__file__).parents[2] / "payloads/fleet"
 SITES = "abcdefghijkl"

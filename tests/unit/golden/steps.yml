@@ -1,6 +1,6 @@
 # What each step plans on a host, and in scripts/<name>.sh the script of the change.
 #
-# `host` describes a `ModelHost` (tests/model_host.py). It started at 999000, its processes at 999500, and now is 1000000.
+# `host` describes a `ModelHost` (tests/support/models/host.py). It started at 999000, its processes at 999500, and now is 1000000.
 #   files: by path, fields of `HostFile`. units: by name, arguments of `ModelHost.unit`. processes: by id, those of
 #   `ModelHost.run`. packages: by name, the version. given: by the name of any other fact's class, its value, null if it is
 #   missing, or `{unknown: CAUSE}`.

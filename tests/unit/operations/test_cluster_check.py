@@ -7,7 +7,6 @@ from pathlib import Path
 
 import nbformat
 import pytest
-from mesos_site import site as mesos_site
 
 from runbook.causes import baseline
 from runbook.causes.baseline import DAY, Baseline
@@ -16,6 +15,7 @@ from runbook.errors import ParameterError
 from runbook.records import closing, record
 from runbook.remote.modes import Mode
 from runbook.views.headroom import SHOWN, Gauge, Headroom
+from tests.support.samples.mesos_site import site as mesos_site
 
 ROOT = Path(__file__).parents[3]
 NOW = 1_796_070_400.0

@@ -11,9 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from local_host import LocalHost
-from mesos_site import site as mesos_site
-from needs import needs_program
 
 from runbook import secrets
 from runbook._util.hashing import file_sha256
@@ -26,6 +23,9 @@ from runbook.operations.collect.sources import ALWAYS, HostSource, sources, vari
 from runbook.operations.collect.timeline import HostClock, incidents
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.ssh.shell import Piece
+from tests.support.hosts.local import LocalHost
+from tests.support.needs import needs_program
+from tests.support.samples.mesos_site import site as mesos_site
 
 PAYLOADS = Path(__file__).parents[2] / "payloads"
 UNTIL = datetime(2026, 12, 1, tzinfo=UTC).timestamp()

@@ -12,7 +12,6 @@ from unittest.mock import Mock
 
 import paramiko
 import pytest
-from fleet import Fleet, running
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, NoLeader, ParameterError
 from runbook.operations.lost import LostHosts
@@ -28,6 +27,7 @@ from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site
 from runbook.site.roles import ROLES
+from tests.support.hosts.loopback import Fleet, running
 
 SRVR = (Path(__file__).parents[2] / "payloads" / "zookeeper-3.8" / "leader.srvr.txt").read_text()
 FEW = "zookeeper: {allow_even: true}\nmesos: {master: {allow_even: true}}"

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_registry import FakeRegistry
 
 from runbook import events
 from runbook.errors import CheckFailed, GateRefused, StepFailed
@@ -26,6 +25,7 @@ from runbook.services.registry.chapter import RegistryChapter
 from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.site import Site
 from runbook.steps import api
+from tests.support.doubles.registry import FakeRegistry
 
 OLD, NEW = "127.0.9.1:8600", "127.0.9.2:8600"
 FEW = "zookeeper: {allow_even: true}\nmesos: {master: {allow_even: true}}"

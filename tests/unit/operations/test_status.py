@@ -12,10 +12,6 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from fake_marathon import marathon_site
-from fake_marathon import parameters as fake_parameters
-from loopback import Loopback, Request, answer
-from mesos_site import site
 
 from runbook.causes import ClusterReading
 from runbook.cli import main
@@ -40,6 +36,10 @@ from runbook.services.overview.status import (
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.site import Site
+from tests.support.doubles.http_server import Loopback, Request, answer
+from tests.support.doubles.marathon import marathon_site
+from tests.support.doubles.marathon import parameters as fake_parameters
+from tests.support.samples.mesos_site import site
 
 OK, WARNING, PROBLEM = Severity.OK, Severity.WARNING, Severity.PROBLEM
 SRVR = """\

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from needs import Need
-from zookeeper_daemon import IS_INSTALLED
 
 from benchmarks import backup_znodes, backups, report
 from benchmarks.backups import Timing
 from benchmarks.fleet import BenchmarkError
+from tests.support.needs import Need
+from tests.support.programs.zookeeper import IS_INSTALLED
 
 needs_zookeeper = Need("ZooKeeper", IS_INSTALLED)
 

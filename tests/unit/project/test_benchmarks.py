@@ -12,7 +12,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from needs import Need, needs_program
 
 from benchmarks import fleet as fleets
 from benchmarks import measure, report, rollout, scripts, tracing
@@ -21,6 +20,7 @@ from benchmarks.measure import Run
 from benchmarks.tools import Ansible, Core, all_tools
 from runbook.site import Site
 from runbook.steps import services
+from tests.support.needs import Need, needs_program
 
 needs_sshd = Need("sshd", fleets.SSHD is not None)
 

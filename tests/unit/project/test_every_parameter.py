@@ -22,7 +22,6 @@ from unittest.mock import MagicMock, patch
 import pandas as pd
 import pytest
 from pydantic import BaseModel
-from scripts_sent import steps_of
 
 from runbook.errors import GateRefused, ParameterError
 from runbook.fleet import sites as fleet_sites
@@ -56,6 +55,7 @@ from runbook.site.mysql_definition import TEMPLATE
 from runbook.site.own import OwnSection
 from runbook.site.schema import Parameters, SiteParameters
 from runbook.store import Recipients, policy
+from tests.support.lint.scripts_sent import steps_of
 
 Observer = Callable[[Path], object]
 Values = Mapping[str, object]

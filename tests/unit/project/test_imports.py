@@ -6,9 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from needs import Need
-
 from benchmarks import fleet
+from tests.support.needs import Need
 
 ROOT = Path(__file__).parents[3]
 NEVER = {

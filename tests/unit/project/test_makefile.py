@@ -10,7 +10,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import write_program
+
+from tests.support.hosts.local import write_program
 
 ROOT = Path(__file__).parents[3]
 DROPPED = {
@@ -75,7 +76,7 @@ def test_ci_does_not_inherit_settings(tmp_path: Path) -> None:
 def test_ci_allows_no_skip(tmp_path: Path) -> None:
     write_program(tmp_path, "make", f'exec {shutil.which("make")} --dry-run -o environment MAKE=true "$@"')
     printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
-    assert printed.count("/pytest -p no_skips ") == printed.count("/pytest ") == 2
+    assert printed.count("/pytest -p tests.support.no_skips ") == printed.count("/pytest ") == 2
 
 
 def test_ci_uses_the_systems_python(tmp_path: Path) -> None:

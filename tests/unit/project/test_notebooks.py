@@ -9,9 +9,9 @@ import nbformat
 import pytest
 from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_output
-from notebook_lint import lint
 
 from runbook import chapters
+from tests.support.lint.notebooks import lint
 
 ROOT = Path(__file__).parents[3] / "notebooks"
 NOTEBOOKS = sorted(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from scripts_sent import kinds, strings_of_sh
+from tests.support.lint.scripts_sent import kinds, strings_of_sh
 
 READS = re.compile(r"/proc/|\brpm -[qV]|\bsystemctl (show|is-active|is-enabled)|\bdocker (info|inspect|ps|images)\b")
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, LocalHost
 
 from runbook.facts.containers import running_containers
 from runbook.facts.logs import JournalLines
+from tests.support.hosts.local import PRESENT, LocalHost
 
 # Docker 1.11.1, api/client/inspect.go, inspectElements: `break` at the first that is not there.
 DOCKER_1_11 = """\

@@ -7,7 +7,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from reruns import refuse_unjustified
+
+from tests.support.reruns import refuse_unjustified
 
 flaky = pytest.mark.flaky
 REASON = "Chromium may start late"

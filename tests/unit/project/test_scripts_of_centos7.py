@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
-from centos7_lint import RULES, TABLE, ScriptError, commands, violations
-from local_host import SHELLS
-from needs import needs_program
-from scripts_sent import (
+
+from tests.support.hosts.local import SHELLS
+from tests.support.lint.centos7 import RULES, TABLE, ScriptError, commands, violations
+from tests.support.lint.scripts_sent import (
     HOSTS_RUN,
     SECRETS,
     VARIANTS,
@@ -27,6 +27,7 @@ from scripts_sent import (
     steps_of,
     strings_of_sh,
 )
+from tests.support.needs import needs_program
 
 pytestmark = pytest.mark.slow
 

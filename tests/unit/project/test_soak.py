@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pyrage
 import pytest
-from loopback import Loopback, answer
-from soak import backups, journal
-from soak.cluster import Cluster
-from soak.commands import words
-from soak.schedule import Command, Fault, Heal, Round, rounds
-from soak.stores import runs_of
 
 from runbook.cli import main
 from runbook.store import Recipients, Store
+from tests.soak import backups, journal
+from tests.soak.cluster import Cluster
+from tests.soak.commands import words
+from tests.soak.schedule import Command, Fault, Heal, Round, rounds
+from tests.soak.stores import runs_of
+from tests.support.doubles.http_server import Loopback, answer
 
 TESTS = Path(__file__).parents[2]
 
@@ -31,7 +31,7 @@ def first_rounds(seed: int, count: int = 26) -> list[Round]:
 
 
 def python(program: str, **variables: str) -> str:
-    environment = os.environ | {"PYTHONPATH": str(TESTS)} | variables
+    environment = os.environ | {"PYTHONPATH": f"{TESTS}:{TESTS.parent}"} | variables
     return subprocess.run(
         [sys.executable, "-c", program], env=environment, capture_output=True, text=True, check=True
     ).stdout

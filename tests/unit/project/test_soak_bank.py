@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from soak.bank import books, report
-from soak.bank.__main__ import DEFECTS
-from soak.bank.judge import RULES, judge, outcome
-from soak.bank.observations import Books, Commit, Observations, Played, Run, Saved
-from soak.bank.schedule import MONEY, PEOPLE, PLOTS, rounds
 
 from runbook.store import Recipients, Store
+from tests.soak.bank import books, report
+from tests.soak.bank.__main__ import DEFECTS
+from tests.soak.bank.judge import RULES, judge, outcome
+from tests.soak.bank.observations import Books, Commit, Observations, Played, Run, Saved
+from tests.soak.bank.schedule import MONEY, PEOPLE, PLOTS, rounds
 
 
 def bank(transfers: Iterable[int] = (10,), customers: Iterable[int] = (11,), **tables: Any) -> Books:

@@ -7,9 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from soak import report
-from soak.judge import RULES, judge
-from soak.observations import (
+
+from tests.soak import report
+from tests.soak.judge import RULES, judge
+from tests.soak.observations import (
     Audit,
     Daemon,
     Event,
@@ -24,7 +25,7 @@ from soak.observations import (
     Snapshot,
     Task,
 )
-from soak.schedule import HOSTS, Command, Fault, Scale
+from tests.soak.schedule import HOSTS, Command, Fault, Scale
 
 ZOO_CFG = "/etc/zookeeper/conf/zoo.cfg"
 YES = Command(yes=True)

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from sample_records import SITE, Event, begin, chapter, section, small, step, write
 
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
@@ -19,6 +18,7 @@ from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
 from runbook.site import Site
+from tests.support.samples.records import SITE, Event, begin, chapter, section, small, step, write
 
 INPUTS: dict[str, object] = {"site_file": "site.yml", "options": {"chapters": None}, "sources": {"site.yml": "0"}}
 NOTEBOOK = "01_zookeeper.ipynb"

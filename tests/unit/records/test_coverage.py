@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sample_records import SITE, Event, chapter, check, section, small, step, write
 
 from runbook._util.hashing import file_sha256
 from runbook.records import closing, index, record, statement, terminal
@@ -22,6 +21,7 @@ from runbook.rollout.resuming import attempts as resuming
 from runbook.rollout.resuming.attempts import Resumption
 from runbook.rollout.resuming.scope import Scope
 from runbook.site import Site
+from tests.support.samples.records import SITE, Event, chapter, check, section, small, step, write
 
 FORMAT_3 = Path(__file__).parents[2] / "payloads" / "records" / "20261226T011215Z-practice-403e3b"
 COMPARED = section("1.1", "File", "ok", step("node1", "file", "ok"), check("it runs", True, "yes"))

@@ -19,10 +19,6 @@ from google.protobuf import json_format
 from in_toto_attestation.predicates.provenance.v1 import provenance_pb2
 from in_toto_attestation.v1 import statement_pb2
 from in_toto_attestation.v1.statement import Statement
-from needs import needs_program
-from sample_records import full, invoke, small
-from signers import allow, make_key
-from timestamp_authority import serving
 
 from runbook import settings
 from runbook.cli import main
@@ -34,6 +30,10 @@ from runbook.remote.modes import Mode
 from runbook.rollout import anchors
 from runbook.signing import keys
 from runbook.signing.envelope import Envelope
+from tests.support.doubles.timestamp_authority import serving
+from tests.support.needs import needs_program
+from tests.support.samples.records import full, invoke, small
+from tests.support.samples.signers import allow, make_key
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "record-format.md"
 MUTATIONS = 1000

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from sample_records import small
 
 from runbook import settings
 from runbook.records import closing, notification, record
+from tests.support.samples.records import small
 
 RECORD = Path("/outputs/20261101T000000Z-lab-000000")
 

@@ -6,13 +6,13 @@ import json
 from pathlib import Path
 
 import pytest
-from sample_records import begin, chapter, section, step, write
 
 from runbook.fleet.results import SiteResult
 from runbook.records import closing, record
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
 from runbook.rollout.finished import Finished
+from tests.support.samples.records import begin, chapter, section, step, write
 
 WOULD = "would change"
 PACKAGE = step("node1", "package mesos", WOULD, "install", "+mesos\n")

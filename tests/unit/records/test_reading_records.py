@@ -10,7 +10,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from sample_records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 
 from runbook.cli import reading
 from runbook.errors import RecordError, install_hint
@@ -21,6 +20,7 @@ from runbook.records.pruning import Pruning
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
 from runbook.views.terminal import SafeConsole
+from tests.support.samples.records import HOSTILE, begin, chapter, check, full, invoke, section, small, step, write
 
 LATER = datetime.now(UTC) + timedelta(days=1)
 

@@ -12,7 +12,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from sample_records import begin, chapter, full, invoke, section, small, write
 
 from runbook._util.hashing import sha256
 from runbook._util.interactive import operator
@@ -22,6 +21,7 @@ from runbook.records.record import source
 from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
 from runbook.remote.modes import Mode
+from tests.support.samples.records import begin, chapter, full, invoke, section, small, write
 
 # content
 

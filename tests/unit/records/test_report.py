@@ -6,7 +6,6 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
-from sample_records import HOSTILE, PICTURE, begin, chapter, check, full, section, step, write
 
 from runbook._util.interactive import operator
 from runbook.records import closing, listing, record, report, terminal
@@ -14,6 +13,7 @@ from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
 from runbook.remote.modes import Mode
+from tests.support.samples.records import HOSTILE, PICTURE, begin, chapter, check, full, section, step, write
 
 VOID = {"meta", "img", "br", "link", "input"}
 

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from sample_records import invoke, small
 
 from runbook._util.hashing import sha256
 from runbook.errors import RecordError
@@ -19,6 +18,7 @@ from runbook.records import closing, files, journal, record
 from runbook.records.journal import Fault
 from runbook.records.record import FORMAT, RECORD, REPORT, SEAL
 from runbook.records.verification import verify
+from tests.support.samples.records import invoke, small
 
 EARLIER = Path(__file__).parents[2] / "payloads" / "records"
 NOTEBOOK = "01_zookeeper.ipynb"

@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fleet import Fleet
-from own_directory import DOCS, blocks, write_site
 
 import runbook
 from runbook import settings
 from runbook.errors import ApplyFailed, RunbookError
 from runbook.records import notification
 from runbook.services.common.http import client as http
+from tests.support.hosts.loopback import Fleet
+from tests.support.running.own_directory import DOCS, blocks, write_site
 
 EXAMPLES = blocks(DOCS / "reference/interface.md", "python")
 

@@ -18,9 +18,7 @@ from typing import Any
 import click
 import filelock
 import pytest
-import releases
 from pydantic import create_model
-from releases import RELEASES
 
 import runbook
 from runbook._released.names import MEMBERS, NAMES
@@ -31,6 +29,8 @@ from runbook.rollout import outline
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock_files import VARIABLE, LockFiles
 from runbook.site import Site
+from tests import releases
+from tests.releases import RELEASES
 
 ROOT = Path(__file__).parents[3]
 NOTEBOOKS = sorted(RELEASES.rglob("*.ipynb"))

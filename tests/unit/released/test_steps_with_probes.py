@@ -9,12 +9,12 @@ from importlib import import_module
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
-from local_host import ME, MY_GROUP
 
 from runbook import Change, Differences, StateStep, Step, facts, quote
 from runbook.remote.modes import Mode, Status
 from runbook.steps import Command, File
+from tests.support.hosts.local import ME, MY_GROUP
+from tests.support.hosts.loopback import Fleet
 
 pytestmark = pytest.mark.filterwarnings("ignore:.* is deprecated. use:DeprecationWarning")
 

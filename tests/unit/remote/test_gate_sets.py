@@ -8,8 +8,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from fleet import Fleet
-from local_host import MINE
 
 from runbook import events
 from runbook.errors import GateRefused
@@ -21,6 +19,8 @@ from runbook.remote.modes import Mode
 from runbook.rollout.approvals.approving import Approving
 from runbook.rollout.approvals.reviewed_plan import ReviewedPlan
 from runbook.steps import Command, File, api
+from tests.support.hosts.local import MINE
+from tests.support.hosts.loopback import Fleet
 
 HOSTS = 1
 

@@ -7,14 +7,14 @@ import time
 from pathlib import Path
 
 import pytest
-from fleet import ask, soon, within
-from local_host import PRESENT, LocalHost
 
 from runbook import events
 from runbook.remote.ssh.heartbeat import BEAT, BEATING
 from runbook.remote.ssh.session import DeadlinePassed, SshSession
 from runbook.remote.ssh.shell import Frame, Piece
 from runbook.remote.ssh.state_directory import Upload
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.hosts.loopback import ask, soon, within
 
 LIMIT = 2.5
 SLOW = "slow() { for n in 1 2 3 4 5 6 7 8; do echo $n; sleep 0.5; done; return 7; }\n"

@@ -11,9 +11,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from fleet import Fleet, deadline_at, keep_state_at_home, running, within
-from local_host import MINE, one_line
-from sshserver import Faults, SshServer
 
 from runbook import events, secrets
 from runbook._util.concurrency import poll
@@ -33,6 +30,9 @@ from runbook.remote.results import ApplyResult
 from runbook.remote.ssh import session
 from runbook.site import HostParameters
 from runbook.steps import Command, File, Package, Rpm, Service
+from tests.support.hosts.local import MINE, one_line
+from tests.support.hosts.loopback import Fleet, deadline_at, keep_state_at_home, running, within
+from tests.support.hosts.ssh_server import Faults, SshServer
 
 OK, CHANGED, WOULD = Status.OK, Status.CHANGED, Status.WOULD_CHANGE
 FAILED, SKIPPED, UNREACHABLE = Status.FAILED, Status.SKIPPED, Status.UNREACHABLE

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
 
 from runbook.outcomes import of_event
 from runbook.remote.engine.step import Change
@@ -14,6 +13,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.ssh.shell import facts
 from runbook.steps import Command
 from runbook.steps.units import ReportOnlyStep
+from tests.support.hosts.loopback import Fleet
 
 
 @dataclass(frozen=True)

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import paramiko
 import pytest
-from fleet import Fleet, ask, host_key, rsa_key, running
-from sshserver import SshServer
 
 from runbook.errors import HostKeyChanged, HostKeyRevoked, HostKeyUnknown, HostUnreachable
 from runbook.remote.ssh.known_hosts import HostKeyPolicy, fingerprint, known_keys
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
+from tests.support.hosts.loopback import Fleet, ask, host_key, rsa_key, running
+from tests.support.hosts.ssh_server import SshServer
 
 
 def entry(key: paramiko.PKey) -> str:

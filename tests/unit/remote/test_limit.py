@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
 
 from runbook import events
 from runbook.errors import GateRefused
@@ -21,6 +20,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import quote
 from runbook.rollout.approvals.plan_limit import limit_of
 from runbook.steps import Absent, Command, File, Lines, api
+from tests.support.hosts.loopback import Fleet
 from tests.unit.steps.test_api_step import Service, Value
 
 HOSTS = 1

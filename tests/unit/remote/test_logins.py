@@ -16,8 +16,6 @@ import fabric
 import paramiko
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
-from fleet import Fleet, ask, keep_state_at_home, rsa_key, running, within
-from sshserver import Faults, SshServer
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import AuthenticationRefused, HostKeyUnknown, HostUnreachable, LoginShellFailed
@@ -25,6 +23,8 @@ from runbook.remote.ssh import session as session_module
 from runbook.remote.ssh.connection import Gateway, connect
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import SshSession
+from tests.support.hosts.loopback import Fleet, ask, keep_state_at_home, rsa_key, running, within
+from tests.support.hosts.ssh_server import Faults, SshServer
 
 OLD = ["old", "new"]
 """An sshd of OpenSSH 6.6.1, and one that announces the algorithms that it supports."""

@@ -14,8 +14,6 @@ from typing import Any
 import paramiko
 import pytest
 import yaml
-from fleet import Fleet, host_key, running
-from sshserver import CertifiedKey
 
 from runbook._util.concurrency import poll
 from runbook.errors import AuthenticationRefused, HostKeyRevoked, HostKeyUnknown, HostUnreachable
@@ -23,6 +21,8 @@ from runbook.remote.ssh.connection import connect
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.transport import private_key
 from runbook.site import Site
+from tests.support.hosts.loopback import Fleet, host_key, running
+from tests.support.hosts.ssh_server import CertifiedKey
 
 PASSPHRASE = "correct horse battery"
 NETCAT = """

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fleet import Fleet
 from runbook.remote.read_ahead import Reads
 
 from runbook import chapter
@@ -25,6 +24,7 @@ from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.scope import Scope
 from runbook.site import HostParameters, Site
 from runbook.steps import Command, Lines
+from tests.support.hosts.loopback import Fleet
 
 COMMAND = Command("old fact", "grep -q old fact", "echo old > fact")
 

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
 
 from runbook import events
 from runbook.errors import ApplyFailed, CheckFailed
@@ -19,6 +18,7 @@ from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.steps import Absent, Command, CommandService, File, services
+from tests.support.hosts.loopback import Fleet
 
 HOSTS = 2
 OWNER = {"owner": str(os.getuid()), "group": str(os.getgid())}

@@ -14,8 +14,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from certificates import Authority, write
-from fleet import Fleet, running
 
 import runbook
 from runbook._util.concurrency import poll
@@ -35,6 +33,8 @@ from runbook.services.overview.status import ClusterStatus
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.site import Site
+from tests.support.hosts.loopback import Fleet, running
+from tests.support.samples.certificates import Authority, write
 
 PATIENT = 30.0
 TIMEOUTS = Timeouts(PATIENT, PATIENT, PATIENT)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import threading
 
 import pytest
-from fleet import Fleet, ask, connect_late, deadline_at, soon, within
-from sshserver import Faults, SshServer
 
 from runbook.errors import HostTimeout, HostUnreachable
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
 from runbook.remote.ssh.shell import Frame, Piece
+from tests.support.hosts.loopback import Fleet, ask, connect_late, deadline_at, soon, within
+from tests.support.hosts.ssh_server import Faults, SshServer
 
 
 def test_pieces_run_in_one_execution_over_one_connection(server: SshServer, session: SshSession) -> None:

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from local_host import PRESENT, SHELLS, LocalHost
 
 from runbook.errors import StepFailed
 from runbook.remote.ssh.shell import (
@@ -25,6 +24,7 @@ from runbook.remote.ssh.shell import (
     question,
     quote,
 )
+from tests.support.hosts.local import PRESENT, SHELLS, LocalHost
 
 MARKER = "runbook-0123456789abcdef"
 WORDS = st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"]), max_size=60)

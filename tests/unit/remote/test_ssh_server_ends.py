@@ -6,11 +6,11 @@ import subprocess
 
 import psutil
 import pytest
-from fleet import ask
-from sshserver import SshServer
 
 from rehearsal.waiting import until
 from runbook.remote.ssh.session import SshSession
+from tests.support.hosts.loopback import ask
+from tests.support.hosts.ssh_server import SshServer
 
 
 def leave_a_process(server: SshServer, session: SshSession) -> psutil.Process:

@@ -6,15 +6,15 @@ import random
 from collections.abc import Iterator
 
 import pytest
-from fleet import Fleet
-from sshserver import SshServer
-from test_sudo import DOUBLE, PASSWORD
 
 from runbook import events
 from runbook._util.concurrency import poll
 from runbook.errors import BackupError, BecomeFailed, HostTimeout, HostUnreachable, StepFailed
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.streams import CHUNK, read_stream, serving, write_stream
+from tests.support.hosts.loopback import Fleet
+from tests.support.hosts.ssh_server import SshServer
+from tests.unit.remote.test_sudo import DOUBLE, PASSWORD
 
 DATA = random.Random(1).randbytes(3 * CHUNK + 17)
 PLACE = "cat > part && input_complete && mv part file && echo placed"

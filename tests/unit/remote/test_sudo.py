@@ -7,13 +7,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from fleet import Fleet, ask, soon
-from sshserver import Faults, SshServer
 
 from runbook.errors import BecomeFailed
 from runbook.remote.ssh.session import ConnectionLost
 from runbook.remote.ssh.shell import Piece
 from runbook.remote.ssh.sudo import SUDO
+from tests.support.hosts.loopback import Fleet, ask, soon
+from tests.support.hosts.ssh_server import Faults, SshServer
 
 DOUBLE = """
 if [ -e "$HOME/requiretty" ] && ! (: </dev/tty) 2>/dev/null; then

@@ -6,14 +6,14 @@ import hashlib
 from pathlib import Path
 
 import pytest
-from fleet import ask, connect_late, soon, within
-from sshserver import Faults, SshServer
 
 from runbook.errors import StepFailed
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, SshSession
 from runbook.remote.ssh.shell import Frame
 from runbook.remote.ssh.state_directory import Upload
 from runbook.remote.ssh.uploads import placing
+from tests.support.hosts.loopback import ask, connect_late, soon, within
+from tests.support.hosts.ssh_server import Faults, SshServer
 
 CONTENT = bytes(range(256)) * 3000
 SHA256 = hashlib.sha256(CONTENT).hexdigest()

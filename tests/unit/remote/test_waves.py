@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pandas as pd
 import pytest
-from fleet import Fleet
 
 from runbook import events, secrets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused, LockHeld, StepFailed
@@ -22,6 +21,7 @@ from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.gates.rounds import ROUNDS
 from runbook.remote.modes import Mode, Status
 from runbook.steps import api
+from tests.support.hosts.loopback import Fleet
 from tests.unit.steps.test_api_step import Service, Value
 
 HOSTS = 3

@@ -10,7 +10,6 @@ from types import SimpleNamespace
 
 import pytest
 from kazoo.exceptions import BadVersionError, ConnectionLoss, NodeExistsError, NoNodeError
-from sample_records import SITE, small
 
 from runbook.records import closing, record
 from runbook.remote.modes import Mode
@@ -18,6 +17,7 @@ from runbook.rollout import anchors
 from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.recording import Recording
 from runbook.site import Site
+from tests.support.samples.records import SITE, small
 
 PATH = "/runbook/records/practice"
 

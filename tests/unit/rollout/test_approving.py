@@ -18,7 +18,6 @@ import nbformat
 import pytest
 from click.testing import CliRunner
 from nbformat.v4 import new_code_cell
-from notebook_runs import SITE, Rollout, kernel_environment, notebook
 from rich.console import Console
 
 from runbook._util.hashing import file_sha256
@@ -26,6 +25,7 @@ from runbook.cli import main
 from runbook.records import journal
 from runbook.remote.gates.request import GateAnswer
 from runbook.rollout.approvals.terminal import Terminal
+from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, notebook
 
 CELLS = ('chapter.end("tag-*", "delete-tag")', 'chapter.end("task-*", "kill-task")')
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from notebook_runs import SITE, kernel_environment
 
 from runbook.cli import main
 from runbook.records import record
 from runbook.rollout.resuming import attempts as resuming
+from tests.support.running.notebook_runs import SITE, kernel_environment
 from tests.unit.rollout.test_approving import Cluster
 
 CHOOSE = """\

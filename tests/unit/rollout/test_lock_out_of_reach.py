@@ -8,9 +8,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from fleet import Fleet, running
 from kazoo.handlers.threading import KazooTimeoutError
-from model_host import ModelHost
 
 from runbook.errors import LockUnavailable, TunnelFailed
 from runbook.facts import Unknown
@@ -22,6 +20,8 @@ from runbook.remote.ssh import routed_kazoo
 from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.locks.ensemble_lock import EnsembleLock
 from runbook.rollout.locks.holder import Holder
+from tests.support.hosts.loopback import Fleet, running
+from tests.support.models.host import ModelHost
 from tests.unit.remote.test_routes import replying, service
 
 FAILURES = {"drops": TimeoutError(), "rejects": ConnectionRefusedError(), "tunnel": TunnelFailed("no tunnel")}

@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from notebook_runs import SITE, kernel_environment
 
 from runbook.cli import main
 from runbook.errors import ParameterError, RecordError
@@ -27,6 +26,7 @@ from runbook.rollout.notebooks import Notebook, further_sources
 from runbook.rollout.resuming import attempts as resuming
 from runbook.rollout.supervision import Terms
 from runbook.site import Site
+from tests.support.running.notebook_runs import SITE, kernel_environment
 from tests.unit.rollout.test_approving import Cluster
 
 HOSTS = """\

@@ -11,8 +11,6 @@ from unittest.mock import Mock
 import nbformat
 import pytest
 from click.testing import CliRunner
-from notebook_runs import NO_LOCK, SITE, Rollout, chapters, kernel_environment, rollout
-from signers import make_key
 
 from runbook.cli import main
 from runbook.errors import LockHeld, RecordError
@@ -24,6 +22,8 @@ from runbook.rollout.locks import lock_files
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
+from tests.support.running.notebook_runs import NO_LOCK, SITE, Rollout, chapters, kernel_environment, rollout
+from tests.support.samples.signers import make_key
 
 # Rollouts in kernels, each read by several tests.
 

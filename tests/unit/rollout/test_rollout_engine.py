@@ -11,13 +11,13 @@ import pytest
 from click.testing import CliRunner, Result
 from jupyter_client.manager import start_new_kernel
 from nbformat.v4 import new_code_cell, new_notebook
-from notebook_runs import SITE, chapters, kernel_environment
 from papermill.cli import papermill
 
 from runbook import secrets
 from runbook._util.interactive import is_interactive
 from runbook.errors import ParameterError, RecordError
 from runbook.rollout.kernels.engine import RunbookEngine, parameters_of, refuse_unknown
+from tests.support.running.notebook_runs import SITE, chapters, kernel_environment
 
 pytestmark = pytest.mark.slow
 

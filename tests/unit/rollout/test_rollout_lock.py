@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pytest
 from kazoo.exceptions import ConnectionLoss, LockTimeout
-from needs import needs_root
 
 from runbook.errors import LockHeld, LockUnavailable
 from runbook.records import lock_notes
@@ -28,6 +27,7 @@ from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.locks.lock_files import holder_of, read_holder
 from runbook.site import Site
+from tests.support.needs import needs_root
 
 SITE = Path(__file__).parents[1] / "notebooks" / "site.yml"
 US = Holder.here("20261124T220000Z-practice-aaaaaa")

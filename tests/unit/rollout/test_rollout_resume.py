@@ -10,10 +10,8 @@ from pathlib import Path
 
 import nbformat
 import pytest
-import sample_records
 from click.testing import CliRunner
 from nbformat.v4 import new_code_cell, new_notebook
-from notebook_runs import SITE, Rollout, kernel_environment, kernels_of
 
 from rehearsal.waiting import until
 from runbook._util.hashing import sha256
@@ -25,6 +23,8 @@ from runbook.remote.modes import Mode
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.rollout.request import RolloutRequest
 from runbook.site import Site
+from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of
+from tests.support.samples import records as sample_records
 
 PARAMETERS = new_code_cell('site_file = "site.yml"\nmode = "plan"\nyes = False', metadata={"tags": ["parameters"]})
 CELLS = {

@@ -18,7 +18,6 @@ import nbformat
 import pytest
 from click.testing import CliRunner
 from nbformat.v4 import new_code_cell
-from notebook_runs import SITE, Rollout, kernel_environment, kernels_of, notebook
 from rich.console import Console
 
 from rehearsal.waiting import until
@@ -31,6 +30,7 @@ from runbook.rollout import progress, side_by_side
 from runbook.rollout.kernels import fork_server
 from runbook.rollout.notebooks import notebooks_in
 from runbook.site import Site
+from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of, notebook
 
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
 OPEN = """\

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
-from notebook_runs import SITE, Rollout, chapters, kernel_environment, kernels_of
 
 from runbook.chapter import Chapter
 from runbook.cli import main
@@ -20,6 +19,7 @@ from runbook.records import record
 from runbook.records.verification import verify
 from runbook.rollout.locks.lock_files import holder_of
 from runbook.site import Site
+from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, kernels_of
 
 pytestmark = pytest.mark.slow
 

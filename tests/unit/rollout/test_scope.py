@@ -5,8 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-import sample_records
-from notebook_runs import SITE
 
 from runbook.errors import ParameterError
 from runbook.outcomes import Outcome
@@ -18,6 +16,8 @@ from runbook.rollout.resuming.scope import Completed, Scope
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.syslog.steps import ROLES as SYSLOG_ROLES
 from runbook.site import Site
+from tests.support.running.notebook_runs import SITE
+from tests.support.samples import records as sample_records
 
 SECTIONS = ("0", "2.2.3", "4.1", "4.1 versions", "4.2", "4.2 leader", "4.10", "5.1", "5.1.1", "5.2", "action 1")
 

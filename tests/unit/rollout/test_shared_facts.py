@@ -11,7 +11,6 @@ from unittest import mock
 
 import nbformat
 import pytest
-from fleet import Fleet
 
 from runbook._util.concurrency import poll
 from runbook.causes import Area, diagnosis
@@ -31,6 +30,7 @@ from runbook.rollout.side_by_side import SHIPPED, is_shipped
 from runbook.rollout.supervision import Terms, supervising
 from runbook.site import Site
 from runbook.steps import Lines
+from tests.support.hosts.loopback import Fleet
 
 
 class Practice(Chapter):

@@ -6,7 +6,6 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from notebook_runs import SITE
 
 from runbook._util.concurrency import run_concurrently
 from runbook.chapter import Chapter
@@ -19,6 +18,7 @@ from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.rollout.supervision import Supervisor, Terms, supervising
 from runbook.site import Site
+from tests.support.running.notebook_runs import SITE
 
 
 class Empty(Chapter):

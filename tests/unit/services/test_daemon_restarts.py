@@ -6,13 +6,6 @@ from copy import deepcopy
 from pathlib import Path
 
 import pytest
-from given_facts import printing
-from model_docker import (
-    add_container,
-    running_docker,
-)
-from model_host import STARTED, ModelHost
-from zookeeper_payloads import site
 
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
@@ -28,6 +21,10 @@ from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, Docke
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
 from runbook.services.versions.docker_package import installed_docker, storage_driver
+from tests.support.models.docker import add_container, running_docker
+from tests.support.models.given_facts import printing
+from tests.support.models.host import STARTED, ModelHost
+from tests.support.recorded.zookeeper import site
 
 PACKAGED = "/usr/lib/systemd/system/docker.service"
 RESTART = Change("restart", actions=("restart",))

@@ -5,10 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, LocalHost
-from model_daemons import install_marathon, start
-from model_docker import add_container, running_docker
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change, Step
@@ -20,6 +16,10 @@ from runbook.services.guarding import daemons
 from runbook.services.guarding.step import JudgedStep
 from runbook.site import Role, Site
 from runbook.steps import Command, File, Package, Service
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.daemons import install_marathon, start
+from tests.support.models.docker import add_container, running_docker
+from tests.support.models.host import ModelHost
 from tests.unit.rollout.test_plan_inputs import site_in
 
 PENDING = frozenset({"/etc/limits"})

@@ -9,14 +9,6 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 
 import pytest
-from daemon_settings import first_settings, new
-from fake_slaves import SITE, FakeSlaves
-from logged_ids import logged_ids
-from loopback import Loopback, Request, answer
-from mesos_payloads import payload
-from mesos_site import site
-from model_daemons import start, write_unit, write_variables
-from model_mesos import MesosHost
 
 from runbook.causes import Area
 from runbook.errors import StepFailed
@@ -37,6 +29,14 @@ from runbook.services.mesos.slave.packaging import SlavePackaging
 from runbook.services.mesos.slave.reset import EndLeftoverTasks
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.syslog import steps as syslog
+from tests.support.doubles.http_server import Loopback, Request, answer
+from tests.support.doubles.slaves import SITE, FakeSlaves
+from tests.support.logged_ids import logged_ids
+from tests.support.models.daemon_settings import first_settings, new
+from tests.support.models.daemons import start, write_unit, write_variables
+from tests.support.models.mesos import MesosHost
+from tests.support.recorded.mesos import payload
+from tests.support.samples.mesos_site import site
 
 APACHE = site(more="mesos: {version: 1.11.0-1.el7}")
 MARATHON_1_8 = site(more="mesos: {version: 1.11.0-1.el7}\nmarathon: {version: 1.8.222-1.el7}")

@@ -6,11 +6,6 @@ import json
 from pathlib import Path
 
 import pytest
-from docker_payloads import answer
-from local_host import PRESENT
-from mesos_site import site
-from model_daemons import install_mesos, start
-from model_host import ModelHost
 
 from runbook.findings import Severity
 from runbook.operations.adopt.apps import omitted_pods
@@ -25,6 +20,11 @@ from runbook.services.marathon.definitions import differences, dropped_fields, w
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.zookeeper.marathon import CANARY, MarathonProbe
+from tests.support.hosts.local import PRESENT
+from tests.support.models.daemons import install_mesos, start
+from tests.support.models.host import ModelHost
+from tests.support.recorded.docker import answer
+from tests.support.samples.mesos_site import site
 
 PAYLOADS = Path(__file__).parents[2] / "payloads" / "later-stack"
 

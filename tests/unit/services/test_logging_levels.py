@@ -7,9 +7,6 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
-from mesos_site import site
-from model_daemons import PIDS, install_marathon, install_mesos, start
-from model_host import ModelHost, on_models
 
 from runbook.facts.logs import JournalLines, JournalMatches, LogLines, MatchingLines
 from runbook.facts.processes import Process
@@ -26,6 +23,9 @@ from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.master.checks import catching_up
 from runbook.services.mesos.slave.checks import Registrations, registration
 from runbook.steps.services import started_at
+from tests.support.models.daemons import PIDS, install_marathon, install_mesos, start
+from tests.support.models.host import ModelHost, on_models
+from tests.support.samples.mesos_site import site
 
 SITE = site(1, 1, "mesos: {master: {allow_even: true}}")
 

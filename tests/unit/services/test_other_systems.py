@@ -6,9 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from given_facts import printing
-from model_cluster import ModelCluster
-from model_host import ModelHost, on_models
 
 from runbook.errors import ApplyFailed, StepFailed
 from runbook.facts import FactUnknown, Found, Missing, Unknown
@@ -34,6 +31,9 @@ from runbook.services.versions.review import require_installable
 from runbook.services.versions.steps import MesosPackage
 from runbook.site import Site
 from runbook.steps import File, Package, Service
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.given_facts import printing
+from tests.support.models.host import ModelHost, on_models
 
 DEBIAN = HostPlatform("Debian GNU/Linux 8 (jessie)", "dpkg")
 UBUNTU = HostPlatform("Ubuntu 14.04.4 LTS", "dpkg", has_systemd=False)

@@ -15,15 +15,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from adopted_hosts import discovery, replacing
-from certificates import Authority
-from daemon_settings import first_settings, new
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
-from local_host import LocalHost
-from loopback import Loopback, Request, answer
-from model_daemons import install_marathon, install_mesos, start, write_flags, write_unit
-from model_host import ModelHost
-from needs import needs_program
 
 from runbook.errors import ParameterError, ServiceError, StepFailed
 from runbook.findings import Severity
@@ -41,6 +33,14 @@ from runbook.services.mesos import steps as mesos_steps
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.flags import flag_differences
 from runbook.site import Site
+from tests.support.doubles.http_server import Loopback, Request, answer
+from tests.support.hosts.local import LocalHost
+from tests.support.models.adopted_hosts import discovery, replacing
+from tests.support.models.daemon_settings import first_settings, new
+from tests.support.models.daemons import install_marathon, install_mesos, start, write_flags, write_unit
+from tests.support.models.host import ModelHost
+from tests.support.needs import needs_program
+from tests.support.samples.certificates import Authority
 
 PASSWORD = "sesame-4711"
 BASIC = f"Basic {base64.b64encode(f'ops:{PASSWORD}'.encode()).decode()}"

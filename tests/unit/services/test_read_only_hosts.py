@@ -6,7 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from model_host import ModelHost, on_models
 
 from runbook.causes.diagnosis import for_site
 from runbook.errors import ParameterError, StepFailed
@@ -23,6 +22,7 @@ from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.running import RunningMember, refuse_partial_list
 from runbook.site import Site
 from runbook.steps import Absent
+from tests.support.models.host import ModelHost, on_models
 
 SITE = Site.parse(
     """

@@ -11,11 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from container_hosts import with_containers
-from fake_registry import FakeRegistry
-from loopback import Loopback, answer
-from model_cluster import ModelCluster
-from registry_site import inspected
 
 from rehearsal.doubles.registry_web.server import Server, Settings
 from runbook._util.hashing import sha256
@@ -41,6 +36,11 @@ from runbook.services.registry_web.client import Listing, read_listing
 from runbook.services.registry_web.rules import web_ui as rules
 from runbook.services.registry_web.steps import container, generation_of, queried_address, variables
 from runbook.site import Site
+from tests.support.doubles.http_server import Loopback, answer
+from tests.support.doubles.registry import FakeRegistry
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.containers import with_containers
+from tests.support.samples.registry_site import inspected
 
 REAL = """<!DOCTYPE html><html><body><nav><a href="/repository/index">Home</a> <a href="/user/index">users</a></nav>
 <dl><dt>Registry</dt><dd>198.51.100.11:8600</dd></dl><table class="table table-bordered">

@@ -5,9 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from fake_marathon import marathon_site, site_of
-from loopback import Loopback, Request, answer
-from marathon_answers import JETTY
 
 from runbook.remote.engine.step import Change
 from runbook.services.common.deployments import CLAIM, none_runs
@@ -15,6 +12,9 @@ from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.master.guards import MasterGuard
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.steps import Service
+from tests.support.doubles.http_server import Loopback, Request, answer
+from tests.support.doubles.marathon import marathon_site, site_of
+from tests.support.samples.marathon_answers import JETTY
 
 RESTART = Service("x").change({"configuration": ("older", "current")})
 STOP = Service("x", running=False).change({"state": ("active (running)", "inactive")})

@@ -6,13 +6,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS, LocalHost
-from mesos_site import site
-from model_host import ModelHost
 
 from runbook.errors import ParameterError
 from runbook.services.syslog.order import RuleOrder
 from runbook.services.syslog.steps import daemons, rotation, rotation_path, rules, steps
+from tests.support.hosts.local import PRESENT, SHELLS, LocalHost
+from tests.support.models.host import ModelHost
+from tests.support.samples.mesos_site import site
 
 
 def test_lines_of_a_program_only_go_to_its_file() -> None:

@@ -8,12 +8,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from docker_payloads import images_site
-from model_docker import (
-    with_image,
-    without_docker,
-)
-from model_host import on_models
 
 from runbook import events
 from runbook.errors import ManifestUnknown, ParameterError
@@ -26,6 +20,9 @@ from runbook.services.registry.client import Registry
 from runbook.site import Site
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.steps.images import apply_images
+from tests.support.models.docker import with_image, without_docker
+from tests.support.models.host import on_models
+from tests.support.recorded.docker import images_site
 
 
 def planned(site: Site, mode: Mode, image: str, monkeypatch: pytest.MonkeyPatch) -> dict[str, str | None]:

@@ -11,13 +11,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from container_hosts import with_containers
-from docker_payloads import answer
-from local_host import PRESENT, LocalHost, write_program
-from logged_ids import logged_ids
-from model_cluster import ModelCluster
-from model_host import STARTED, ModelHost, on_models
-from registry_site import site as registry_site
 
 from docs import versions as documentation
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
@@ -58,6 +51,13 @@ from runbook.services.zookeeper.checks import Ensemble
 from runbook.services.zookeeper.install import Installation
 from runbook.site import Role, Site
 from runbook.steps import Package
+from tests.support.hosts.local import PRESENT, LocalHost, write_program
+from tests.support.logged_ids import logged_ids
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.containers import with_containers
+from tests.support.models.host import STARTED, ModelHost, on_models
+from tests.support.recorded.docker import answer
+from tests.support.samples.registry_site import site as registry_site
 
 ZOOKEEPER, MESOS, MARATHON, DOCKER, REGISTRY, MYSQL, MARIADB = Component
 RESTART = Change("restart", actions=("restart",))

@@ -13,18 +13,18 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-import timestamp_authority
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
-from needs import needs_program
 from securesystemslib.dsse import Envelope as OtherEnvelope
 from securesystemslib.signer import SSlibKey
-from signers import allow, make_key
 
 from runbook.errors import SigningError
 from runbook.records import signatures
 from runbook.signing import keys, timestamps
 from runbook.signing.allowed_signers import AllowedSigners, matches
 from runbook.signing.envelope import Envelope
+from tests.support.doubles import timestamp_authority
+from tests.support.needs import needs_program
+from tests.support.samples.signers import allow, make_key
 
 NOW = datetime(2026, 12, 21, tzinfo=UTC)
 

@@ -13,12 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import scripts_sent
-from centos7_lint import commands
-from daemon_settings import first_settings
-from local_host import LocalHost, write_program
-from model_host import ModelHost
-from model_system import GB, disk
 
 from runbook.errors import ParameterError
 from runbook.facts.disks import Disk
@@ -38,6 +32,12 @@ from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.member import HostMember
 from runbook.site import Site
 from runbook.steps import Lines
+from tests.support.hosts.local import LocalHost, write_program
+from tests.support.lint import scripts_sent
+from tests.support.lint.centos7 import commands
+from tests.support.models.daemon_settings import first_settings
+from tests.support.models.host import ModelHost
+from tests.support.models.system import GB, disk
 
 _PATH = re.compile(r"(?m)^( +(?:home|\w+_dir|volume|config): )/")
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from mesos_payloads import payload
 
 from runbook.site.ports import PortRanges
+from tests.support.recorded.mesos import payload
 
 spans = st.lists(st.tuples(st.integers(0, 60), st.integers(0, 8)).map(lambda pair: (pair[0], sum(pair))), max_size=8)
 ranges = spans.map(PortRanges)

@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from container_hosts import with_containers
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts.as_found import AsFound, FirstReading
@@ -16,6 +14,8 @@ from runbook.services.common.daemon.protection import url_file
 from runbook.steps import File, Service
 from runbook.steps.containers import ServiceContainer
 from runbook.steps.units import SafePaths
+from tests.support.models.containers import with_containers
+from tests.support.models.host import ModelHost
 
 
 def plan(host: ModelHost, step: Step, as_found: AsFound, *pending: str) -> Change | None:

@@ -11,10 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from container_hosts import Inspected, listening, with_containers, without_docker
-from docker_payloads import CONTAINERS, IMAGE, IMAGES, TAG, archive
-from local_host import PRESENT, LocalHost
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, Unknown
@@ -28,6 +24,10 @@ from runbook.secrets import Secret
 from runbook.steps import containers, services
 from runbook.steps.containers import Container, published
 from runbook.steps.images import Image, archived, repository
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.containers import Inspected, listening, with_containers, without_docker
+from tests.support.models.host import ModelHost
+from tests.support.recorded.docker import CONTAINERS, IMAGE, IMAGES, TAG, archive
 
 ABSENT = without_docker().state()
 ENVIRONMENT = {"REGISTRY_HTTP_SECRET": Secret("recorded-secret"), "REGISTRY_STORAGE_DELETE_ENABLED": "true"}

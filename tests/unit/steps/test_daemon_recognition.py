@@ -6,13 +6,13 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from model_host import ModelHost
-from notebook_runs import SITE
 
 from runbook.remote.engine.step import Change
 from runbook.site import Site
 from runbook.steps import Package, Service
 from runbook.steps.daemons import roles_of_unit
+from tests.support.models.host import ModelHost
+from tests.support.running.notebook_runs import SITE
 
 
 @pytest.mark.parametrize(

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, SHELLS, LocalHost
-from model_host import ModelHost
-from needs import needs_root
 
 from runbook.facts.listeners import listeners
 from runbook.remote.probes import HOST_PROCESSES
 from runbook.steps import CommandService
+from tests.support.hosts.local import PRESENT, SHELLS, LocalHost
+from tests.support.models.host import ModelHost
+from tests.support.needs import needs_root
 
 
 @pytest.fixture

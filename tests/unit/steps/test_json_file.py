@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from local_host import LocalHost
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.steps.json_file import JsonMembers
+from tests.support.hosts.local import LocalHost
+from tests.support.models.host import ModelHost
 
 PATH = "/etc/docker/daemon.json"
 REGISTRY = "198.51.100.11:8600"

@@ -5,15 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, LocalHost
-from model_docker import (
-    running_docker,
-)
-from model_host import ModelHost
 
 from runbook.facts.docker import SETTINGS
 from runbook.facts.files import DirectoryLabels
 from runbook.steps.labels import ContainerDirectory
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.docker import running_docker
+from tests.support.models.host import ModelHost
 
 # They keep the label of each file in a file of its own.
 STAT = """\

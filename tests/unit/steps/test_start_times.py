@@ -7,12 +7,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost, write_program
-from model_host import STARTED, ModelHost
 
 from runbook.facts.processes import Process
 from runbook.steps import Service
 from runbook.steps.services import newer, started_at
+from tests.support.hosts.local import LocalHost, write_program
+from tests.support.models.host import STARTED, ModelHost
 
 
 def test_a_busy_host_does_not_make_a_process_seem_older(host: LocalHost, tmp_path: Path) -> None:

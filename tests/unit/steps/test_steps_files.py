@@ -12,18 +12,18 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from local_host import MINE, LocalHost, one_line
-from model_host import ModelHost
-from needs import needs_root
 
 from runbook.errors import ApplyFailed, StepFailed
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
+from tests.support.hosts.local import MINE, LocalHost, one_line
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.host import ModelHost
+from tests.support.needs import needs_root
 
 Program = Callable[[str, str], None]
 

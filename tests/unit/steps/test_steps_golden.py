@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 import yaml
-from model_host import ModelHost
 
 from runbook import steps
 from runbook._util.hashing import sha256
@@ -21,6 +20,7 @@ from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.facts.fact import Fact
 from runbook.remote.engine.step import Change, Step
+from tests.support.models.host import ModelHost
 
 GOLDEN = Path(__file__).parents[1] / "golden"
 ARTIFACT = sha256(b"an RPM")

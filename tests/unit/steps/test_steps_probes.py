@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 import yaml
-from local_host import ME, MY_GROUP, LocalHost
-from test_steps_golden import GOLDEN, step_of
 
 from runbook.errors import StepFailed
+from tests.support.hosts.local import ME, MY_GROUP, LocalHost
+from tests.unit.steps.test_steps_golden import GOLDEN, step_of
 
 PROBES: Mapping[str, dict[str, Any]] = yaml.safe_load((GOLDEN / "probes.yml").read_text())
 

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from local_host import LocalHost
 
 from runbook.steps import Command, CommandService, services
+from tests.support.hosts.local import LocalHost
 
 DAEMON = """#!/bin/sh
 # start and stop of a daemon, as zkServer.sh does it

@@ -6,9 +6,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from given_facts import printing
-from local_host import LocalHost
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts.fact import Fetched
@@ -18,6 +15,9 @@ from runbook.remote.engine.step import Change
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.docker.steps import DOCUMENTS_COMMAND
 from runbook.steps.units import PackagedUnit, SafePaths
+from tests.support.hosts.local import LocalHost
+from tests.support.models.given_facts import printing
+from tests.support.models.host import ModelHost
 
 UNIT = "[Service]\nExecStart=/usr/bin/dockerd -H fd://\n"
 PACKAGED = "/usr/lib/systemd/system/docker.service"

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
@@ -19,6 +18,7 @@ from runbook.remote.engine.step import ANYTHING, Change, state_on
 from runbook.services.docker.steps import DockerPackage
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Package
+from tests.support.models.host import ModelHost
 
 RECORDED = Path(__file__).parents[2] / "payloads" / "yum-3.4.3"
 ENGINE, NEWEST, EARLIER = "docker-engine", "1.12.6-1.el7.centos", "1.11.1-1.el7.centos"

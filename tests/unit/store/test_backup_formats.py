@@ -15,13 +15,13 @@ from typing import Any
 import msgspec
 import pyrage
 import pytest
-from needs import needs_program
-from stored_backups import DEAD, command, made
 
 from runbook._util.hashing import sha256
 from runbook.errors import BackupError
 from runbook.store import Entry, PartHealth, Recipients, Store, compression
 from runbook.store.proofs import ProofResult, proofs_of
+from tests.support.needs import needs_program
+from tests.support.samples.backups import DEAD, command, made
 
 PAYLOADS = Path(__file__).parents[2] / "payloads" / "backups"
 PAGE = Path(__file__).parents[3] / "docs" / "backup-format.md"

@@ -11,7 +11,6 @@ from unittest.mock import Mock
 
 import click
 import pytest
-from stored_backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
 
 from runbook.errors import BackupError
 from runbook.operations.backup.saving import BackUp
@@ -19,6 +18,7 @@ from runbook.operations.backup.software.harvest import Harvest
 from runbook.store import Backup, Recipients, Store
 from runbook.store.attempts import RestoreAttempt
 from runbook.store.proofs import ProofResult, keep_proofs
+from tests.support.samples.backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
 
 
 @pytest.fixture

@@ -10,8 +10,6 @@ from typing import Any
 import pyrage
 import pytest
 from click.testing import CliRunner, Result
-from fake_marathon import parameters
-from stored_backups import CORRUPT, DEAD, DROPPED, WHOLE, command, made
 
 from runbook.causes.thresholds import Thresholds
 from runbook.cli import main
@@ -24,6 +22,8 @@ from runbook.site import Site
 from runbook.site.arguments import validated
 from runbook.store import Store
 from runbook.store.proofs import ProofResult, keep_proofs
+from tests.support.doubles.marathon import parameters
+from tests.support.samples.backups import CORRUPT, DEAD, DROPPED, WHOLE, command, made
 
 KEY = pyrage.x25519.Identity.generate()
 

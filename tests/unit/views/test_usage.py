@@ -6,11 +6,11 @@ import xml.etree.ElementTree as ET
 
 import pandas as pd
 import pytest
-from mesos_payloads import payload
 from rich.console import Console
 
 from runbook.services.mesos.tables import slaves_table
 from runbook.views.usage import FEW, Usage
+from tests.support.recorded.mesos import payload
 
 SVG = "{http://www.w3.org/2000/svg}"
 

@@ -15,12 +15,10 @@ from pathlib import Path
 from typing import Any
 from zoneinfo import ZoneInfo
 
-import guide
 import pyrage
 import pytest
 import yaml
 from click.testing import CliRunner, Result
-from stored_backups import DEAD, WHOLE, made
 
 from rehearsal.waiting import until
 from runbook.cli import main
@@ -34,6 +32,8 @@ from runbook.store import Store
 from runbook.store.policy import selected_times
 from runbook.workspace import installing, layout
 from runbook.workspace.timers import JOBS
+from tests.support import guide
+from tests.support.samples.backups import DEAD, WHOLE, made
 
 SYSTEMD_219 = {
     "Unit": {"Description", "Wants", "After", "Requires", "OnFailure"},

@@ -10,8 +10,6 @@ import nbformat
 import pytest
 import requests
 from nbformat.v4 import new_output
-from notebook_runs import SITE, chapters
-from open_site import opened
 
 from runbook import chapter as chapter_module
 from runbook.errors import LockHeld, ParameterError, Problem, RunbookError
@@ -25,6 +23,8 @@ from runbook.secrets import register
 from runbook.site import Site
 from runbook.workspace import copies, settings, state
 from runbook.workspace.server import serve
+from tests.support.running.notebook_runs import SITE, chapters
+from tests.support.running.open_site import opened
 
 ROOT = Path(__file__).parents[3]
 

@@ -9,13 +9,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from adopted_hosts import PRELIMINARY, Edit, apps, discovery, replacing
 from click.testing import CliRunner, Result
-from container_hosts import without_docker
-from fleet import Fleet
-from model_docker import HUNG, silenced
-from model_host import ModelHost, on_models
-from model_system import networked
 
 from runbook.cli import main
 from runbook.facts.containers import InspectedContainer
@@ -39,6 +33,12 @@ from runbook.services.marathon.definitions import differences
 from runbook.services.overview.comparison import compared_sections
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT
 from runbook.site import Site
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.adopted_hosts import PRELIMINARY, Edit, apps, discovery, replacing
+from tests.support.models.containers import without_docker
+from tests.support.models.docker import HUNG, silenced
+from tests.support.models.host import ModelHost, on_models
+from tests.support.models.system import networked
 
 PATH = Path("/srv/test.yml")
 IMAGES = f"""

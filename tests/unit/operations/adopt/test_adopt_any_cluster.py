@@ -14,13 +14,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from adopted_hosts import apps, model_of
 from click.testing import CliRunner
 from kazoo.exceptions import NoNodeError
-from model_daemons import LATER, PIDS
-from model_docker import run_in_container, running_docker, silenced, stop_container, without_docker
-from model_host import ModelHost, on_models
-from model_system import networked
 
 from runbook.cli import main
 from runbook.errors import EndpointUnreachable, HostUnreachable, NotReady
@@ -44,6 +39,11 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import Site
+from tests.support.models.adopted_hosts import apps, model_of
+from tests.support.models.daemons import LATER, PIDS
+from tests.support.models.docker import run_in_container, running_docker, silenced, stop_container, without_docker
+from tests.support.models.host import ModelHost, on_models
+from tests.support.models.system import networked
 
 MEMBER = "zookeeper, mesos_master, mesos_slave, marathon, docker"
 SITE = Site.parse(

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from marathon_answers import in_11, in_15
 
 from runbook.operations.adopt import writing
 from runbook.operations.adopt.apps import adopted, definition_of
 from runbook.services.marathon.apps.temporary import COMMAND, LABELS
 from runbook.services.marathon.definitions import App, app_of, differences
 from runbook.site import Site
+from tests.support.samples.marathon_answers import in_11, in_15
 
 SITE = {"name": "mine", "hosts": [{"name": "a", "address": "192.0.2.1", "roles": ["docker"]}]}
 SHOP: App = {"id": "/shop/web", "cmd": "./shop", "instances": 1, "cpus": 1, "mem": 64}

@@ -7,8 +7,6 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
-from adopted_hosts import STEPS
-from model_host import ModelHost
 
 from runbook.facts.system import HelpText
 from runbook.operations.adopt import discovery
@@ -22,6 +20,8 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.machines import MachineReport
 from runbook.services.zookeeper.config import ZooCfg
 from runbook.site import Site
+from tests.support.models.adopted_hosts import STEPS
+from tests.support.models.host import ModelHost
 
 IPS = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
 ALIASES = ["zk1", "zk2", "zk3"]

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from marathon_answers import in_11, in_15, task
 
 from runbook.errors import ParameterError
 from runbook.findings import Severity
@@ -21,6 +20,7 @@ from runbook.services.mysql.client import Account
 from runbook.services.mysql.durability import why_untestable
 from runbook.services.mysql.steps import DATA, mysql_app
 from runbook.site import Site
+from tests.support.samples.marathon_answers import in_11, in_15, task
 
 Adopt = Callable[..., Site]
 

@@ -8,11 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import guide
 import pytest
-import test_adopt_any_cluster
 from click.testing import CliRunner, Result
-from test_adopt_any_cluster import IPS, Cluster
 
 from runbook.cli import main
 from runbook.errors import RunbookError
@@ -23,6 +20,9 @@ from runbook.secrets import reveal
 from runbook.site import Site
 from runbook.store import Recipients, Store
 from runbook.workspace import private
+from tests.support import guide
+from tests.unit.operations.adopt import test_adopt_any_cluster
+from tests.unit.operations.adopt.test_adopt_any_cluster import IPS, Cluster
 
 cluster = test_adopt_any_cluster.cluster
 SECRETS = Path("mine.secrets")

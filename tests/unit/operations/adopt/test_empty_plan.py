@@ -15,10 +15,6 @@ from unittest.mock import Mock
 
 import pytest
 import yaml
-from adopted_hosts import PRELIMINARY
-from drawn_clusters import DrawnCluster
-from model_daemons import LATER, start, write_unit
-from model_host import on_models
 
 from runbook.errors import ApplyFailed, EndpointUnreachable, ParameterError
 from runbook.findings import Finding, Severity
@@ -38,6 +34,10 @@ from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.steps import settings
 from runbook.site import Site
+from tests.support.models.adopted_hosts import PRELIMINARY
+from tests.support.models.daemons import LATER, start, write_unit
+from tests.support.models.drawn_clusters import DrawnCluster
+from tests.support.models.host import on_models
 
 PATH = Path("/srv/test.yml")
 SEEDS = range(int(os.environ.get("ADOPT_SEEDS", "12")))

@@ -14,8 +14,6 @@ from typing import Any, ClassVar
 import pandas as pd
 import pytest
 from click.testing import CliRunner, Result
-from fake_marathon import parameters
-from stored_backups import way_back
 
 from runbook import events, settings
 from runbook.causes.thresholds import Thresholds
@@ -54,6 +52,8 @@ from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.proofs import proofs_of
+from tests.support.doubles.marathon import parameters
+from tests.support.samples.backups import way_back
 
 FORMAT_1 = Path(__file__).parents[3] / "payloads" / "backups" / "format-1"
 NOTEBOOKS = Path(__file__).parents[4] / "notebooks"

@@ -10,10 +10,6 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from fake_marathon import FakeMarathon, parameters
-from loopback import Loopback, Piece, Request, answer
-from marathon_answers import task
-from test_backup import FORMAT_1
 
 from runbook.errors import AppInvalid, BackupError, EndpointUnreachable, NoLeader
 from runbook.operations.backup.addresses import save_addresses
@@ -27,6 +23,10 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.registry import Registry
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
+from tests.support.doubles.http_server import Loopback, Piece, Request, answer
+from tests.support.doubles.marathon import FakeMarathon, parameters
+from tests.support.samples.marathon_answers import task
+from tests.unit.operations.backup.test_backup import FORMAT_1
 
 Json = dict[str, Any]
 DATA = {

@@ -10,8 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from backup_parts import restored, saved, summaries
-from fleet import Fleet, running
 
 from runbook.errors import BackupError
 from runbook.operations.backup import configuration
@@ -24,6 +22,8 @@ from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.registry.location import RegistrySettings
 from runbook.store import Backup, Recipients, Store
+from tests.support.hosts.loopback import Fleet, running
+from tests.support.running.backup_parts import restored, saved, summaries
 
 ARCHIVE = "configuration/node1.tar"
 FILES = {

@@ -15,9 +15,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from backup_parts import restored, saved, summaries
-from fleet import Fleet
-from sshserver import SshServer
 
 from runbook.errors import BackupError, CheckFailed, HostUnreachable, NotReady, StepFailed
 from runbook.operations.backup.data import part as data_part
@@ -27,6 +24,9 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
 from runbook.store import Backup, Recipients, Store
+from tests.support.hosts.loopback import Fleet
+from tests.support.hosts.ssh_server import SshServer
+from tests.support.running.backup_parts import restored, saved, summaries
 
 pytestmark = pytest.mark.slow
 

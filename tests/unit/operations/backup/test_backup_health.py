@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_marathon import parameters
-from stored_backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
 
 from runbook.causes.thresholds import Thresholds
 from runbook.errors import BackupError
@@ -20,6 +18,8 @@ from runbook.site import Site
 from runbook.store import Recipients, Store
 from runbook.store.attempts import ItemChange, RestoreAttempt
 from runbook.store.proofs import ProofResult, keep_proofs, proofs_of, refuted
+from tests.support.doubles.marathon import parameters
+from tests.support.samples.backups import CORRUPT, DEAD, DROPPED, ORDERS, USERS, WHOLE, command, made
 
 
 @pytest.fixture

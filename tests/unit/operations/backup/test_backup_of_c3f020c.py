@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from fake_marathon import parameters
-from model_host import ModelHost
 
 from runbook._util.hashing import file_sha256
 from runbook.cli import main
@@ -21,6 +19,8 @@ from runbook.site.software import Software
 from runbook.steps import Package
 from runbook.steps.images import archived_id
 from runbook.store import Recipients, Store
+from tests.support.doubles.marathon import parameters
+from tests.support.models.host import ModelHost
 
 FIXTURE = Path(__file__).parents[3] / "payloads" / "backups" / "c3f020c"
 NAME = "20261227T083525Z"  # `last` would pass over it on a machine whose clock is before this date

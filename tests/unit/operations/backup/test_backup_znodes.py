@@ -15,17 +15,10 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-import zookeeper_daemon
-from fake_marathon import parameters
-from fleet import Fleet
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss, ZookeeperError
 from kazoo.protocol.serialization import Exists
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_acl, make_digest_acl
-from model_host import ModelHost, on_models
-from needs import Need, needs_program
-from test_backup import FORMAT_1
-from test_backup_apps import saved
 
 from runbook.errors import BackupError, CheckFailed, ServiceError, StepFailed
 from runbook.operations.backup.part import Difference, RestorePlan
@@ -48,6 +41,13 @@ from runbook.services.mesos.model import ClusterState
 from runbook.services.zookeeper import process
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
+from tests.support.doubles.marathon import parameters
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.host import ModelHost, on_models
+from tests.support.needs import Need, needs_program
+from tests.support.programs import zookeeper as zookeeper_daemon
+from tests.unit.operations.backup.test_backup import FORMAT_1
+from tests.unit.operations.backup.test_backup_apps import saved
 
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
 LISTED, LATER = f"web.{uuid.UUID(int=3)}", f"web.{uuid.UUID(int=4)}"

@@ -9,11 +9,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from stored_backups import CORRUPT, DEAD, DROPPED, WHOLE, command, made
 
 from runbook.errors import BackupError
 from runbook.operations.backup.moments import EarlierBackups, TypedMoment, ages
 from runbook.store import Store
+from tests.support.samples.backups import CORRUPT, DEAD, DROPPED, WHOLE, command, made
 
 EARLIER = Path(__file__).parents[3] / "payloads" / "backups" / "c3f020c"
 NOW = datetime(2026, 11, 30, 23, 30, tzinfo=UTC)

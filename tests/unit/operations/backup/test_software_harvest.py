@@ -12,9 +12,6 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
-from fleet import Fleet
-from model_host import ModelHost
-from saved_software import LIBRARY, SAMPLE, image
 
 from runbook.cli import main
 from runbook.errors import BackupError, HostUnreachable
@@ -34,6 +31,9 @@ from runbook.site import HostParameters, zookeeper_archive
 from runbook.site.software import Software
 from runbook.steps.rpm_header import MAGIC, RpmHeader, Tag, header_in
 from runbook.store import Backup, Recipients, Store
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.host import ModelHost
+from tests.support.samples.saved_software import LIBRARY, SAMPLE, image
 
 HOSTS = 2
 TOP = "/opt/runbook-sample"

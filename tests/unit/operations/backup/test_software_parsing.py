@@ -7,11 +7,11 @@ import tarfile
 from functools import partial
 
 import pytest
-from saved_software import SAMPLE, image, image_files, tar
 
 from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.operations.backup.software.parsing import Parser, parse_image, parse_package, parse_zookeeper, parsed
+from tests.support.samples.saved_software import SAMPLE, image, image_files, tar
 
 IMAGE = image("shop:1")[:4096]  # three members and the end, without padding, as Docker writes it
 ZOOKEEPER = partial(parse_zookeeper, sha256(f"{sha256(b'script')}  ./bin/zkServer.sh\n".encode()))

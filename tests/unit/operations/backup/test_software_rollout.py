@@ -8,10 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from local_host import LocalHost
-from model_docker import with_image
-from model_host import ModelHost
-from saved_software import DOCKER, MESOS, tar, write_demanding_package, write_software
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts.containers import RunningContainers
@@ -31,6 +27,10 @@ from runbook.services.zookeeper.install import installation
 from runbook.site import Site
 from runbook.steps import saved
 from runbook.steps.yum import install_exactly
+from tests.support.hosts.local import LocalHost
+from tests.support.models.docker import with_image
+from tests.support.models.host import ModelHost
+from tests.support.samples.saved_software import DOCKER, MESOS, tar, write_demanding_package, write_software
 
 ROLES = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 GONE = {"file": "gone", "sha256": "0" * 64}

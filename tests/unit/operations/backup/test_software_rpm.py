@@ -10,8 +10,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
-from local_host import ME, MY_GROUP, LocalHost
-from needs import needs_program
 
 from runbook._util.hashing import file_sha256
 from runbook.errors import StepFailed
@@ -20,6 +18,8 @@ from runbook.operations.backup.software.parsing import parse_package, parsed
 from runbook.operations.backup.software.rebuilding import Rebuild
 from runbook.site.software import SavedPackage, Software, SoftwareContents
 from runbook.steps import Package
+from tests.support.hosts.local import ME, MY_GROUP, LocalHost
+from tests.support.needs import needs_program
 
 pytestmark = needs_program("rpm", "rpmbuild").marks
 

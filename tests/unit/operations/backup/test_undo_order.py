@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from stored_backups import made
 
 from runbook.errors import BackupError
 from runbook.operations.backup import undo
@@ -16,6 +15,7 @@ from runbook.operations.backup.undo_order import SavedRun, UndoOrder
 from runbook.site import Site
 from runbook.store import Store
 from runbook.store.attempts import FORMAT, ItemChange, RestoreAttempt, unfinished_restores
+from tests.support.samples.backups import made
 
 NOTES = Store(Path(__file__).parents[3] / "payloads/backups/attempts")
 

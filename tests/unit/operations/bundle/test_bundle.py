@@ -12,9 +12,7 @@ from pathlib import Path
 import pyrage
 import pytest
 from click.testing import CliRunner
-from needs import needs_program
 from packaging.requirements import Requirement
-from saved_software import SAMPLE, back_up, image, software_files, tar
 
 from runbook.cli import main
 from runbook.errors import BackupError
@@ -25,6 +23,8 @@ from runbook.records import record
 from runbook.signing.envelope import Envelope
 from runbook.site.software import Software
 from runbook.store import Recipients
+from tests.support.needs import needs_program
+from tests.support.samples.saved_software import SAMPLE, back_up, image, software_files, tar
 
 BUNDLES = Path(__file__).parents[3] / "payloads" / "bundles"
 MAKE = "make backups --no-wheels --no-repository"

@@ -6,7 +6,6 @@ import io
 from pathlib import Path
 
 import pytest
-from saved_software import SAMPLE, back_up, tar
 
 from runbook.errors import BackupError
 from runbook.facts.packages import ChangedFile
@@ -14,6 +13,7 @@ from runbook.operations.backup.software.packages import OMITTED, PackageState
 from runbook.operations.backup.software.rebuilding import Rebuild
 from runbook.operations.bundle.making import make
 from runbook.steps.rpm_header import RpmHeader, Tag, header_in
+from tests.support.samples.saved_software import SAMPLE, back_up, tar
 
 PACKAGE, ZOOKEEPER = "software/packages/rebuilt.rpm", "software/zookeeper/other.tar.gz"
 PRODUCTION = Path(__file__).parents[4] / "parameters" / "production.yml"

@@ -8,8 +8,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fake_slaves import SITE, FakeSlaves
-from model_host import ModelHost
 
 from runbook import events
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld, StepFailed
@@ -27,6 +25,8 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.slave.forecast import Forecast
 from runbook.services.mesos.slave.maintenance import MaintenanceMode, is_idle
 from runbook.steps import api
+from tests.support.doubles.slaves import SITE, FakeSlaves
+from tests.support.models.host import ModelHost
 
 NODE3 = SITE.hosts[2]
 DATA = {"container": {"docker": {"parameters": [{"key": "volume", "value": "/srv/db:/db"}]}}}

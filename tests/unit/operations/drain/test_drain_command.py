@@ -10,7 +10,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from mesos_site import site
 
 from runbook import events
 from runbook._util.concurrency import poll
@@ -21,6 +20,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.modes import Status
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble
+from tests.support.samples.mesos_site import site
 
 Event = dict[str, Any]
 Observe = Callable[[Callable[[Event], object]], list[Event]]

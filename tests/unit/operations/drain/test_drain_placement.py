@@ -6,11 +6,11 @@ from copy import deepcopy
 from typing import Any
 
 import pytest
-from marathon_answers import in_11, task
-from mesos_payloads import payload
 
 from runbook.operations.drain.placement import DrainForecast, Effect
 from runbook.services.mesos.slave.checks import Registrations
+from tests.support.recorded.mesos import payload
+from tests.support.samples.marathon_answers import in_11, task
 
 ADDRESSES = {f"node{number}": f"198.51.100.1{number}:5051" for number in (1, 2, 3)}
 MOVES, RESTARTS, STOPS = Effect

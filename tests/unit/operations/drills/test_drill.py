@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Any, cast
 
 import pytest
-from fake_slaves import SITE, FakeSlaves
 
 from runbook import events, outcomes
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld
@@ -23,6 +22,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.services.marathon.daemon import stalls
 from runbook.services.mesos.client import MesosMaster
+from tests.support.doubles.slaves import SITE, FakeSlaves
 
 BEFORE = ClusterSnapshot(
     leaders={"zookeeper": "node1", "mesos_master": "node1", "marathon": "node1"},

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from mesos_site import site
 
 from runbook.operations.drills.scenario import ELECTED, ClusterSnapshot, Scenario
 from runbook.views.availability import Availability, Sample, ServiceLane
+from tests.support.samples.mesos_site import site
 
 BEFORE = ClusterSnapshot(
     leaders={"zookeeper": "node2", "mesos_master": "node1", "marathon": "node3"},

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from given_facts import Printed, on_hosts, unit_shown
-from mesos_site import site
 
 from runbook import events, outcomes
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
@@ -21,6 +19,8 @@ from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.slave.maintenance import MachineState
 from runbook.services.mesos.workload import MesosWorkload
+from tests.support.models.given_facts import Printed, on_hosts, unit_shown
+from tests.support.samples.mesos_site import site
 
 Remove = Callable[[Printed], None]
 

@@ -8,9 +8,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost
-from mesos_site import site
-from model_host import ModelHost, on_models
 
 from runbook.errors import (
     CheckFailed,
@@ -43,6 +40,9 @@ from runbook.services.zookeeper.config import ZooCfg, server_lines
 from runbook.services.zookeeper.daemon import MemberService
 from runbook.services.zookeeper.running import RunningMember
 from runbook.site import Site
+from tests.support.hosts.local import LocalHost
+from tests.support.models.host import ModelHost, on_models
+from tests.support.samples.mesos_site import site
 
 THREE, FIVE = site(3, 0), site(5, 0)
 

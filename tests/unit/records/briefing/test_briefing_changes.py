@@ -3,11 +3,11 @@
 import json
 
 import pytest
-from sample_records import chapter, check, section, step
-from stored_briefings import text_of
 
 from runbook.remote.diff import before_after, unified_diff
 from runbook.remote.engine.prediction import unknown_until
+from tests.support.recorded.briefings import text_of
+from tests.support.samples.records import chapter, check, section, step
 
 
 def briefing(*events, mode="plan", outcome="would change", hosts=3, verbose=False, later=(), **options):

@@ -4,7 +4,6 @@ from dataclasses import asdict
 from pathlib import Path
 
 import pytest
-from stored_briefings import entries_of, text_of
 
 from runbook import Finding, Note
 from runbook.findings import Severity
@@ -13,6 +12,7 @@ from runbook.records.briefing import findings, notes
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import History
 from runbook.views.lines import plain
+from tests.support.recorded.briefings import entries_of, text_of
 
 
 def shown(part, *events, verbose=False):

@@ -3,7 +3,8 @@
 import math
 
 import pytest
-from stored_briefings import NAMES, STORED, entries_of, text_of
+
+from tests.support.recorded.briefings import NAMES, STORED, entries_of, text_of
 
 pytestmark = pytest.mark.parametrize("name", NAMES)
 

@@ -10,10 +10,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from model_cluster import ModelCluster
-from model_docker import STOPPED, run_in_container, running_docker, silenced, stop_container, stopped_docker
-from model_host import STARTED, ModelHost, on_models
-from model_system import with_system
 
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
@@ -56,6 +52,17 @@ from runbook.site import Role, Site
 from runbook.steps import Service
 from runbook.steps.containers import Container
 from runbook.store.health import PartHealth
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.docker import (
+    STOPPED,
+    run_in_container,
+    running_docker,
+    silenced,
+    stop_container,
+    stopped_docker,
+)
+from tests.support.models.host import STARTED, ModelHost, on_models
+from tests.support.models.system import with_system
 
 SITE = Site.parse(
     "name: test\nhosts:\n"

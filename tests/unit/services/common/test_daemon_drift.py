@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from local_host import ME, PRESENT, LocalHost, write_program
-from model_host import ModelHost
 
 from runbook.remote.engine.step import Change, Step
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
+from tests.support.hosts.local import ME, PRESENT, LocalHost, write_program
+from tests.support.models.host import ModelHost
 
 
 def planned(step: Step, directory: Path, unit: str) -> Change | None:

@@ -6,14 +6,14 @@ import os
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost
-from mesos_site import site
-from model_host import ModelHost, on_models
 
 from runbook.facts import Unknown
 from runbook.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.remote.hosts import Hosts
 from runbook.services.common import logs
+from tests.support.hosts.local import LocalHost
+from tests.support.models.host import ModelHost, on_models
+from tests.support.samples.mesos_site import site
 
 HOSTS = Hosts.of(site()).only("node1")
 DROPPED = "Suppressed 4321 messages from /system.slice/marathon.service"

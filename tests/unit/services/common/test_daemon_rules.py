@@ -7,9 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from model_cluster import ModelCluster
-from model_docker import run_in_container, running_docker
-from model_host import ModelHost
 
 from runbook.causes import KnownCause
 from runbook.facts import FactUnknown, Unknown
@@ -27,6 +24,9 @@ from runbook.services.common.rules.network import obstacles
 from runbook.services.common.rules.shared import rules_of
 from runbook.services.mesos.rules import daemons
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.docker import run_in_container, running_docker
+from tests.support.models.host import ModelHost
 
 HOSTS = ", ".join(f"{{name: node{n}, address: 198.51.100.1{n}, roles: [zookeeper, mesos_master]}}" for n in (1, 2, 3))
 SITE = Site.parse(f"name: test\nhosts: [{HOSTS}]\n", Path("test.yml"))

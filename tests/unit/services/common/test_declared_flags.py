@@ -9,13 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-import daemon_settings
 import pytest
-from fleet import Fleet
-from mesos_site import site
-from model_daemons import install_marathon, install_mesos, start, write_unit
-from model_host import ModelHost, on_models
-from model_mesos import MesosHost
 
 from runbook.errors import ApplyFailed, ParameterError, StepFailed
 from runbook.facts.system import HelpText
@@ -35,6 +29,12 @@ from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave.forecast import forecast_host
 from runbook.site import Site
 from runbook.steps import Absent, Directory, File
+from tests.support.hosts.loopback import Fleet
+from tests.support.models import daemon_settings
+from tests.support.models.daemons import install_marathon, install_mesos, start, write_unit
+from tests.support.models.host import ModelHost, on_models
+from tests.support.models.mesos import MesosHost
+from tests.support.samples.mesos_site import site
 
 URL = site().mesos_zk
 URLS = {"master": URL, "zk": site().marathon_zk}

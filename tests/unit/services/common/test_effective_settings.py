@@ -14,13 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
-import daemon_settings
 import pytest
-from local_host import PRESENT, LocalHost, write_program
-from mesos_site import site
-from model_daemons import LATER, start, write_flags, write_unit
-from model_host import ModelHost, on_models
-from model_mesos import MesosHost
 
 from runbook._util.hashing import sha256
 from runbook.errors import HostUnreachable, StepFailed
@@ -40,6 +34,12 @@ from runbook.services.mesos.flags import SLAVE, directories, flag_source, runnin
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.slave.forecast import forecast_host
 from runbook.services.mesos.slave.steps import slave_service
+from tests.support.hosts.local import PRESENT, LocalHost, write_program
+from tests.support.models import daemon_settings
+from tests.support.models.daemons import LATER, start, write_flags, write_unit
+from tests.support.models.host import ModelHost, on_models
+from tests.support.models.mesos import MesosHost
+from tests.support.samples.mesos_site import site
 
 SITE = site()
 NODE = SITE.hosts[0]

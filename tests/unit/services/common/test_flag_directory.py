@@ -6,15 +6,15 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, LocalHost
-from mesos_site import site
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, flag_source
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.host import ModelHost
+from tests.support.samples.mesos_site import site
 
 MESOS = FlagDirectory(flag_source(MASTER))
 _PACKAGING = marathon.flag_source(site())

@@ -6,9 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 import pytest
-from mesos_site import site
-from model_daemons import LATER, install_marathon, install_mesos, start, write_flags, write_unit, write_variables
-from model_host import ModelHost
 
 from runbook.facts.units import ManagerEnvironment
 from runbook.remote.engine.step import Change
@@ -18,6 +15,17 @@ from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.slave.steps import slave_service
+from tests.support.models.daemons import (
+    LATER,
+    install_marathon,
+    install_mesos,
+    start,
+    write_flags,
+    write_unit,
+    write_variables,
+)
+from tests.support.models.host import ModelHost
+from tests.support.samples.mesos_site import site
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from loopback import Loopback, Piece, Request, Reset, Silence, answer
 from requests import PreparedRequest
 from requests.auth import AuthBase
 
@@ -25,6 +24,7 @@ from runbook.errors import (
 )
 from runbook.remote.presence import Presence, presence_of
 from runbook.services.common.http.client import Answer, Endpoint, Timeouts, join_failures, redact_url
+from tests.support.doubles.http_server import Loopback, Piece, Request, Reset, Silence, answer
 
 SHORT = Timeouts(connect=1.0, read=0.1, whole=0.25)
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from model_daemons import LATER, start
-from model_host import ModelHost
-
 from runbook.services.mesos.flags import SLAVE, flag_source
+from tests.support.models.daemons import LATER, start
+from tests.support.models.host import ModelHost
 
 
 def test_a_generated_file_is_never_newer_than_a_daemon() -> None:

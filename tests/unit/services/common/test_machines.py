@@ -6,9 +6,6 @@ import socket
 from unittest.mock import Mock
 
 import pytest
-from fleet import Fleet
-from model_docker import without_docker
-from model_system import with_system
 
 from runbook.errors import EndpointUnreachable
 from runbook.operations.adopt import Access
@@ -20,6 +17,9 @@ from runbook.services.common.machines import MachineReport
 from runbook.services.mesos.host_names import host_names
 from runbook.services.overview.checks import evaluate
 from runbook.services.overview.host_report import HostReport
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.docker import without_docker
+from tests.support.models.system import with_system
 
 INNER, OTHER, OUTER = "192.0.2.1", "192.0.2.2", "203.0.113.1"
 

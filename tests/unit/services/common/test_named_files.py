@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from model_host import ModelHost
 
 from runbook.facts import FactUnknown
 from runbook.services.common.daemon.named_files import NamedFiles
+from tests.support.models.host import ModelHost
 
 WRAPPER, PROGRAM, LOG = "/opt/start", "/opt/marathon", "/var/log/marathon.log"
 

@@ -7,8 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
-from model_host import ModelHost, on_models
 
 from runbook.errors import CheckFailed
 from runbook.facts import Unknown
@@ -16,6 +14,8 @@ from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.targets import Targets
 from runbook.remote.hosts import Hosts
 from runbook.services.common.drills import RememberedDrill
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.host import ModelHost, on_models
 
 HOSTS = 2
 FORMAT_1 = Path(__file__).parents[3] / "payloads/drills/format-1.json"

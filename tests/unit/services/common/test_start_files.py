@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import daemon_settings
 import pytest
-from mesos_site import site
-from model_daemons import LATER, install_marathon, install_mesos, start, write_unit
-from model_host import ModelHost
 
 from runbook.facts.units import SystemdVersion
 from runbook.services.common.daemon.flags import ACTIVATE, ZK_FILE, Flags, ForeignFlags
@@ -17,6 +13,10 @@ from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.slave.steps import slave_service
+from tests.support.models import daemon_settings
+from tests.support.models.daemons import LATER, install_marathon, install_mesos, start, write_unit
+from tests.support.models.host import ModelHost
+from tests.support.samples.mesos_site import site
 
 SITE = site()
 NODE = SITE.hosts[0]

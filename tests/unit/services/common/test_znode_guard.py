@@ -6,11 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext
 from unittest.mock import Mock
 
-import daemon_settings
 import pytest
-from mesos_site import site
-from model_daemons import install_marathon, start, write_flags, write_unit, write_variables
-from model_host import ModelHost, on_models
 
 from runbook.errors import HostUnreachable, NotReady, StepFailed
 from runbook.facts import Unknown
@@ -27,6 +23,10 @@ from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.zookeeper.connection import connection_steps
+from tests.support.models import daemon_settings
+from tests.support.models.daemons import install_marathon, start, write_flags, write_unit, write_variables
+from tests.support.models.host import ModelHost, on_models
+from tests.support.samples.mesos_site import site
 
 _PLAIN = site()
 SITE = _PLAIN.model_copy(

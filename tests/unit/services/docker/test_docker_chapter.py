@@ -6,10 +6,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from fake_marathon import marathon_site
-from fake_marathon import parameters as fake_parameters
-from given_facts import on_hosts
-from opening import opener
 
 from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
@@ -17,6 +13,10 @@ from runbook.remote.checks import CheckResult
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Status, Verdict
 from runbook.services.docker.chapter import DockerHosts
+from tests.support.doubles.marathon import marathon_site
+from tests.support.doubles.marathon import parameters as fake_parameters
+from tests.support.models.given_facts import on_hosts
+from tests.support.running.opening import opener
 
 Open = Callable[..., DockerHosts]
 

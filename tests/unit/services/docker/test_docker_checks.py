@@ -6,11 +6,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from registry_site import site
 
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks, in_containers, print_time
 from runbook.services.docker.client import ContainerRecord, DaemonState, RunningContainer
 from runbook.services.marathon.model import MarathonTask
+from tests.support.samples.registry_site import site
 
 NODE2 = site().hosts[1]
 REGISTRY = RunningContainer("registry", "always", "registry:2.3.0")

@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from docker_payloads import NO_DOCKER, recorded, with_a_task
-from given_facts import Printed, on_hosts, printing
-from mesos_site import site
-from model_host import ModelHost, on_models
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
@@ -17,6 +13,10 @@ from runbook.facts.logs import LogLines
 from runbook.remote.hosts import Hosts
 from runbook.services.docker import client
 from runbook.services.docker.client import EngineInfo
+from tests.support.models.given_facts import Printed, on_hosts, printing
+from tests.support.models.host import ModelHost, on_models
+from tests.support.recorded.docker import NO_DOCKER, recorded, with_a_task
+from tests.support.samples.mesos_site import site
 
 # docker info of Docker 1.12 on CentOS 7, as administrators publish it
 LOOP = """\

@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from model_docker import add_container, running_docker, stopped_docker
-from model_host import STARTED, ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts.docker import SETTINGS, DaemonHelp
@@ -19,6 +17,8 @@ from runbook.services.docker.declared import WRITTEN
 from runbook.services.docker.settings import declarable
 from runbook.services.docker.steps import configured_service
 from runbook.site import Site
+from tests.support.models.docker import add_container, running_docker, stopped_docker
+from tests.support.models.host import STARTED, ModelHost
 
 HELP = (Path(__file__).parents[3] / "payloads/docker-20.10.24/dockerd-help.txt").read_text()
 REPORTS = {"Logging Driver": "json-file", "Storage Driver": "overlay2", "Docker Root Dir": "/var/lib/docker"}

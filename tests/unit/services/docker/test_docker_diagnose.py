@@ -6,10 +6,6 @@ import shlex
 from dataclasses import replace
 
 import pytest
-from mesos_site import site
-from model_cluster import ModelCluster
-from model_docker import STOPPED, add_container, running_docker, silenced, stopped_docker
-from model_host import CLOCK, ModelHost, on_models
 
 from runbook.causes import Area, logged
 from runbook.causes.catalogue import causes_of
@@ -25,6 +21,10 @@ from runbook.findings import Finding
 from runbook.remote.hosts import Hosts
 from runbook.services.docker.diagnose import explain
 from runbook.services.docker.rules import daemon, network, storage
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.docker import STOPPED, add_container, running_docker, silenced, stopped_docker
+from tests.support.models.host import CLOCK, ModelHost, on_models
+from tests.support.samples.mesos_site import site
 
 HANGS = Unknown("Docker did not answer within 5 s", has_hung=True)
 

@@ -6,11 +6,6 @@ import json
 from pathlib import Path
 
 import pytest
-from model_docker import (
-    running_docker,
-    silenced,
-)
-from model_host import ModelHost
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown
@@ -18,6 +13,8 @@ from runbook.facts.docker import SETTINGS
 from runbook.remote.engine.step import Change
 from runbook.services.docker.settings import DaemonSettings, SettingsInUse
 from runbook.steps.permissions import ClosedToOthers
+from tests.support.models.docker import running_docker, silenced
+from tests.support.models.host import ModelHost
 
 RESTART = Change("restart", actions=("restart",))
 

@@ -7,16 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from docker_payloads import images_site
-from model_docker import (
-    add_container,
-    running_docker,
-    silenced,
-    stopped_docker,
-    without_docker,
-)
-from model_host import STARTED, ModelHost
-from registry_site import site as registry_site
 
 from runbook.facts.docker import SETTINGS
 from runbook.facts.files import PathStatus
@@ -32,6 +22,10 @@ from runbook.services.docker.steps import REGISTRY_DROP_IN, RESTART, DockerPacka
 from runbook.services.versions.routes import UPGRADE
 from runbook.site import Site
 from runbook.steps.units import PackagedUnit
+from tests.support.models.docker import add_container, running_docker, silenced, stopped_docker, without_docker
+from tests.support.models.host import STARTED, ModelHost
+from tests.support.recorded.docker import images_site
+from tests.support.samples.registry_site import site as registry_site
 
 PACKAGE = DockerPackage("docker-engine", "1.11.2-1.el7.centos")
 SERVICE = DockerService(package="docker-engine")

@@ -5,11 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from docker_payloads import TASK, archive, images_site, recorded, with_a_task
-from given_facts import on_hosts, printing
-from mesos_site import site as mesos_site
-from model_host import ModelHost, on_models
-from registry_site import PACKAGED, UNIT
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
@@ -22,6 +17,11 @@ from runbook.services.docker.client import EngineInfo
 from runbook.services.docker.tables import image_rows, read_unit
 from runbook.services.marathon.model import MarathonTask
 from runbook.steps.units import PackagedUnit
+from tests.support.models.given_facts import on_hosts, printing
+from tests.support.models.host import ModelHost, on_models
+from tests.support.recorded.docker import TASK, archive, images_site, recorded, with_a_task
+from tests.support.samples.mesos_site import site as mesos_site
+from tests.support.samples.registry_site import PACKAGED, UNIT
 
 UNREACHABLE = Unknown("node1 is down", HostUnreachable("node1 is down"))
 

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from marathon_answers import in_11, in_15
 
 from rehearsal.doubles.marathon import apps as double
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
 from runbook.services.marathon.definitions import RECORDED, body_of, differences, dropped_fields, fields_of, update_of
+from tests.support.samples.marathon_answers import in_11, in_15
 
 NETWORKS = json.loads((Path(__file__).parents[3] / "payloads/marathon/networks.json").read_text())
 LISTS_OF_OBJECTS = {"healthChecks", "readinessChecks", "fetch", "networks", "portDefinitions", "portMappings"}

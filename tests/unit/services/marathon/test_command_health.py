@@ -8,13 +8,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from fake_marathon import marathon_site
 
 from runbook.errors import NoLeader, SecretError
 from runbook.services.marathon import command_health
 from runbook.services.marathon.apps.completeness import app_state
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.model import ClusterState
+from tests.support.doubles.marathon import marathon_site
 
 PAYLOADS = Path(__file__).parents[3] / "payloads" / "upgrade-to-1.0.4"
 

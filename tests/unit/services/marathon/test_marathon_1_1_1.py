@@ -8,11 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site, site_of
-from local_host import PRESENT, LocalHost, write_program
-from logged_ids import logged_ids
-from loopback import Loopback, answer
-from marathon_answers import VERSION, in_11, task
 
 from runbook.causes import Area
 from runbook.errors import AppInvalid, ApplyFailed, GateRefused, StepFailed
@@ -29,6 +24,11 @@ from runbook.services.marathon.daemon import stalls
 from runbook.services.marathon.definitions import differences, update_of
 from runbook.site import Site
 from runbook.steps import api
+from tests.support.doubles.http_server import Loopback, answer
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, site_of
+from tests.support.hosts.local import PRESENT, LocalHost, write_program
+from tests.support.logged_ids import logged_ids
+from tests.support.samples.marathon_answers import VERSION, in_11, task
 
 Json = dict[str, Any]
 Cluster = tuple[Site, FakeMarathon]

@@ -7,8 +7,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site
-from marathon_answers import VERSION, in_11
 
 from runbook.errors import CheckFailed, GateRefused
 from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
@@ -23,6 +21,8 @@ from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.model import DEFINITION
 from runbook.site import Site
 from runbook.steps.api import ApiStep
+from tests.support.doubles.marathon import FakeMarathon, marathon_site
+from tests.support.samples.marathon_answers import VERSION, in_11
 
 Cluster = tuple[Site, FakeMarathon]
 SHARED = "two of its tasks may write to the same data"

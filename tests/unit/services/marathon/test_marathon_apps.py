@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from marathon_answers import in_11, in_15
 
 from runbook.errors import AppInvalid, ParameterError, SecretError
 from runbook.secrets import Secret
@@ -28,6 +27,7 @@ from runbook.services.marathon.definitions import (
     without_fields,
 )
 from runbook.site import Site
+from tests.support.samples.marathon_answers import in_11, in_15
 
 Json = dict[str, Any]
 

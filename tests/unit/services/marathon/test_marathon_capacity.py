@@ -7,7 +7,6 @@ from random import Random
 from typing import Any
 
 import pytest
-from marathon_answers import task
 
 from runbook.operations.drain.placement import DrainForecast, Effect
 from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage
@@ -15,6 +14,7 @@ from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.slave.checks import Registrations
+from tests.support.samples.marathon_answers import task
 
 Json = dict[str, Any]
 UNIQUE = [["hostname", "UNIQUE"]]

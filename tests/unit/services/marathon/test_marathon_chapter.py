@@ -10,8 +10,6 @@ from typing import Any
 
 import pytest
 import tenacity
-from drill_notes import keep_notes_in_memory
-from fake_marathon import FakeMarathon, marathon_site, parameters
 
 from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, EndpointUnreachable, ParameterError
@@ -27,6 +25,8 @@ from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.daemon.checks import Instances, MarathonFramework
 from runbook.services.mesos.model import ClusterState
 from runbook.site.schema import ImprovementParameters
+from tests.support.doubles.drill_notes import keep_notes_in_memory
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 
 Json = dict[str, Any]
 HELLO = {"id": "hello", "cmd": "nc -l $PORT", "cpus": 0.1, "mem": 16, "instances": 1}

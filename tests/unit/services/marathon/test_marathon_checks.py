@@ -9,10 +9,6 @@ from itertools import chain, repeat
 from typing import Any
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site
-from loopback import Loopback, Piece, answer
-from marathon_answers import task
-from mesos_site import site
 
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.http.client import Timeouts
@@ -28,6 +24,10 @@ from runbook.services.marathon.daemon.checks import (
 )
 from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
+from tests.support.doubles.http_server import Loopback, Piece, answer
+from tests.support.doubles.marathon import FakeMarathon, marathon_site
+from tests.support.samples.marathon_answers import task
+from tests.support.samples.mesos_site import site
 
 Json = dict[str, Any]
 ADDRESSES = {f"node{number}": f"198.51.100.1{number}:8080" for number in (1, 2, 3)}

@@ -8,8 +8,6 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from loopback import Loopback, Piece, Request, Reset, answer
-from marathon_answers import JETTY, LOCKED, VERSION, in_11, in_15, task
 
 from runbook.errors import (
     AppExists,
@@ -29,6 +27,8 @@ from runbook.errors import (
 )
 from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon.client import Marathon
+from tests.support.doubles.http_server import Loopback, Piece, Request, Reset, answer
+from tests.support.samples.marathon_answers import JETTY, LOCKED, VERSION, in_11, in_15, task
 
 Json = dict[str, Any]
 HELLO: Json = {"id": "hello", "cmd": "sleep 1", "cpus": 0.1, "mem": 16}

@@ -7,8 +7,6 @@ from typing import Any
 
 import pandas as pd
 import pytest
-from fake_marathon import FakeMarathon, marathon_site, site_of
-from marathon_answers import VERSION, in_11, task
 
 from runbook import events, outcomes
 from runbook.errors import (
@@ -32,6 +30,8 @@ from runbook.services.marathon.apps import deployments
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, Progress, ScaledApp, follow
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.site import ApprovalParameters, Site
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, site_of
+from tests.support.samples.marathon_answers import VERSION, in_11, task
 
 Json = dict[str, Any]
 HELLO: Json = {"id": "hello", "cmd": "sleep 1", "cpus": 0.1, "mem": 16, "instances": 1}

@@ -7,8 +7,6 @@ from typing import Any
 
 import pandas as pd
 import pytest
-from logged_ids import logged_ids
-from marathon_answers import VERSION, in_11, task
 
 from runbook.causes import Area, logged
 from runbook.causes.catalogue import causes_of
@@ -18,6 +16,8 @@ from runbook.services.marathon.apps.diagnose import explain, explain_lock
 from runbook.services.marathon.apps.fit import fit_table, host_ports
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.tables import slaves_table
+from tests.support.logged_ids import logged_ids
+from tests.support.samples.marathon_answers import VERSION, in_11, task
 
 Json = dict[str, Any]
 HELLO: Json = {"id": "hello", "cmd": "sleep 1", "cpus": 0.5, "mem": 256, "instances": 2}

@@ -9,13 +9,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from local_host import PRESENT, SHELLS
-from marathon_answers import in_11, task
-from mesos_site import site
 
 from runbook.errors import StepFailed
 from runbook.services.marathon.apps.recovery import CrashDrill, HostLosses
 from runbook.services.mesos.slave.checks import Registrations
+from tests.support.hosts.local import PRESENT, SHELLS
+from tests.support.samples.marathon_answers import in_11, task
+from tests.support.samples.mesos_site import site
 
 Json = dict[str, Any]
 

@@ -8,9 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site, parameters
-from marathon_answers import VERSION
-from model_docker import running_docker
 
 from runbook.errors import EndpointTimeout, GateRefused, StepFailed
 from runbook.facts.images import ImageDetails, InspectedImage
@@ -27,6 +24,9 @@ from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 from runbook.steps import images
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
+from tests.support.models.docker import running_docker
+from tests.support.samples.marathon_answers import VERSION
 
 Json = dict[str, Any]
 Cluster = tuple[Site, FakeMarathon]

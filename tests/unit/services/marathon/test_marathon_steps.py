@@ -5,10 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from daemon_settings import first_settings
-from mesos_site import site
-from model_daemons import install_marathon, start
-from model_host import ModelHost
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts.logs import LogLines, MatchingLines
@@ -18,6 +14,10 @@ from runbook.services.marathon.daemon import steps
 from runbook.services.marathon.daemon.steps import CONF
 from runbook.site import Site
 from runbook.steps import Absent, Directory, File, Lines
+from tests.support.models.daemon_settings import first_settings
+from tests.support.models.daemons import install_marathon, start
+from tests.support.models.host import ModelHost
+from tests.support.samples.mesos_site import site
 
 ARTIFACT = f"artifacts: {{marathon: {{file: m.rpm, sha256: '{'a' * 64}'}}}}"
 

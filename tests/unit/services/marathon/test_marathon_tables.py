@@ -7,11 +7,11 @@ from typing import Any
 
 import pandas as pd
 import pytest
-from fake_marathon import marathon_site, site_of
-from marathon_answers import in_11, task
 
 from runbook.errors import EndpointUnreachable
 from runbook.services.marathon.tables import APPS, TASKS, apps_table, placed_tasks, tasks_table
+from tests.support.doubles.marathon import marathon_site, site_of
+from tests.support.samples.marathon_answers import in_11, task
 
 HELLO = {"id": "hello", "cmd": "sleep 1", "instances": 2}
 

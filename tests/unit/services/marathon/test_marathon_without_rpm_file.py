@@ -5,8 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from model_daemons import install_marathon, start
-from model_host import ModelHost
 
 from runbook.errors import ParameterError
 from runbook.facts import Unknown
@@ -14,6 +12,8 @@ from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import HostPlatform
 from runbook.services.marathon.daemon.steps import install, needs_no_file
 from runbook.site import Site
+from tests.support.models.daemons import install_marathon, start
+from tests.support.models.host import ModelHost
 
 TEXT = """
 name: test

@@ -15,9 +15,6 @@ from unittest.mock import patch
 import pandas as pd
 import pytest
 import tenacity
-from drill_notes import keep_notes_in_memory
-from fake_marathon import FakeMarathon, marathon_site, parameters
-from marathon_answers import VERSION, task
 
 from runbook.errors import (
     ApplyFailed,
@@ -50,6 +47,9 @@ from runbook.services.mysql.chapter import MySql
 from runbook.services.registry.chapter import RegistryChapter
 from runbook.site import Site
 from runbook.site.app_chapters import own_apps
+from tests.support.doubles.drill_notes import keep_notes_in_memory
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
+from tests.support.samples.marathon_answers import VERSION, task
 
 Json = dict[str, Any]
 SHA = "0" * 64

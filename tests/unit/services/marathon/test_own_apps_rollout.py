@@ -6,11 +6,11 @@ from pathlib import Path
 
 import nbformat
 from click.testing import CliRunner
-from fake_marathon import marathon_site, parameters
 from nbformat.v4 import new_code_cell
-from notebook_runs import Rollout, kernel_environment, notebook
 
 from runbook.cli import main
+from tests.support.doubles.marathon import marathon_site, parameters
+from tests.support.running.notebook_runs import Rollout, kernel_environment, notebook
 
 OPEN = "from runbook.chapters import MarathonChapter\n\nchapter = MarathonChapter.open(site_file, mode, yes)"
 

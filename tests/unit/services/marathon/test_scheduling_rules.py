@@ -11,11 +11,6 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from marathon_answers import VERSION, in_11, task
-from model_cluster import ModelCluster
-from model_daemons import install_marathon, install_mesos, start
-from model_docker import add_container, running_docker
-from model_host import ModelHost
 
 from runbook.causes.baseline import DAY
 from runbook.causes.diagnosis import _Run
@@ -51,6 +46,11 @@ from runbook.services.overview.rules import versions
 from runbook.services.zookeeper.questions import ensemble
 from runbook.site import Site
 from runbook.views.headroom import Gauge
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.daemons import install_marathon, install_mesos, start
+from tests.support.models.docker import add_container, running_docker
+from tests.support.models.host import ModelHost
+from tests.support.samples.marathon_answers import VERSION, in_11, task
 
 Json = dict[str, Any]
 PAYLOADS = Path(__file__).parents[3] / "payloads"

@@ -6,11 +6,6 @@ from dataclasses import fields, replace
 from unittest.mock import Mock
 
 import pytest
-from adopted_hosts import model_of, replacing
-from mesos_site import site
-from model_daemons import LATER
-from model_host import ModelHost
-from model_mesos import MesosHost
 
 from runbook.remote.modes import Mode
 from runbook.services.mesos.master.steps import master_service
@@ -18,6 +13,11 @@ from runbook.services.mesos.master.weights import ignored_weights
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.slave.forecast import Forecast, forecast_host
 from runbook.services.mesos.slave.steps import start_steps
+from tests.support.models.adopted_hosts import model_of, replacing
+from tests.support.models.daemons import LATER
+from tests.support.models.host import ModelHost
+from tests.support.models.mesos import MesosHost
+from tests.support.samples.mesos_site import site
 
 
 @pytest.mark.parametrize(

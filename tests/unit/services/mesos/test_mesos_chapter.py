@@ -7,19 +7,18 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from opening import opener
 
 from runbook.events import Event
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.targets import Targets
 from runbook.remote.hosts import Hosts
-from runbook.services.mesos import chapter, checks
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.master import checks as master_checks
+from runbook.services.mesos.master import chapter, checks
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.slave import forecast
 from runbook.services.mesos.slave import rolling as slaves
 from runbook.services.mesos.slave.chapter import MesosSlaves
+from tests.support.running.opening import opener
 
 SITE = "name: test\nhosts:\n" + "".join(
     f"  - {{name: node{n}, address: 127.0.0.{n}, roles: [zookeeper, mesos_master, mesos_slave, docker]}}\n"
@@ -51,7 +50,7 @@ def test_only_selected_slaves_must_offer_the_new_resources(
 def test_only_selected_masters_must_have_the_new_flags(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
 ) -> None:
-    monkeypatch.setattr(master_checks.MasterEnsemble, "ask", lambda _: Mock(complete=lambda: CheckOutcome(True, "")))
+    monkeypatch.setattr(checks.MasterEnsemble, "ask", lambda _: Mock(complete=lambda: CheckOutcome(True, "")))
     monkeypatch.setattr(MesosMaster, "flags", lambda master: {})
     monkeypatch.setattr(
         checks, "flag_differences", lambda _, flags, host: [] if host.name == "node1" else ["cluster differs"]

@@ -7,14 +7,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from mesos_payloads import election, payload
-from mesos_site import site
 
 from runbook.errors import EndpointUnreachable, NoLeader, RunbookError
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.mesos.election import Election, MasterView
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
+from tests.support.recorded.mesos import election, payload
+from tests.support.samples.mesos_site import site
 
 DOWN = EndpointUnreachable("mesos-master on node1: Connection refused", "check that the service runs")
 ADDRESSES = {f"node{number}": f"127.0.0.1:1505{number - 1}" for number in (1, 2, 3)}

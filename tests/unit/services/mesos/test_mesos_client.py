@@ -7,12 +7,12 @@ import json
 from collections.abc import Callable, Iterator
 
 import pytest
-from loopback import Loopback, Piece, Request, answer
-from mesos_payloads import payload
 
 from runbook.errors import EndpointUnreachable, NoLeader, NotReady, ServiceError, UnexpectedAnswer
 from runbook.services.mesos.client import Masters, MesosMaster, MesosSlave
 from runbook.services.mesos.election import MasterView
+from tests.support.doubles.http_server import Loopback, Piece, Request, answer
+from tests.support.recorded.mesos import payload
 
 Answers = dict[str, bytes]
 

@@ -5,10 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost
-from logged_ids import logged_ids
-from mesos_payloads import payload, section, text
-from mesos_site import site
 
 from runbook.causes import logged
 from runbook.remote.hosts import Hosts
@@ -24,6 +20,10 @@ from runbook.services.mesos.flags import duration, slave_warnings
 from runbook.services.mesos.log_causes import ANSWERS_LOST
 from runbook.services.mesos.log_lines import ELECTION, REGISTRATION
 from runbook.site.ports import PortRanges
+from tests.support.hosts.local import LocalHost
+from tests.support.logged_ids import logged_ids
+from tests.support.recorded.mesos import payload, section, text
+from tests.support.samples.mesos_site import site
 
 DOCKER_FLAGS = payload("one-node/slave_state.json")["flags"]
 PORTS, OPEN_PORTS = PortRanges([(8401, 8599), (8601, 9100)]), PortRanges([(8000, 9100)])

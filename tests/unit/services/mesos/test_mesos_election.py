@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
-from mesos_payloads import election, payload, znodes
 
 from runbook.errors import EndpointUnreachable, RunbookError, UnexpectedAnswer
 from runbook.findings import Finding, Severity
@@ -21,6 +20,7 @@ from runbook.services.mesos.election import (
     judge_masters,
     read_election,
 )
+from tests.support.recorded.mesos import election, payload, znodes
 
 Views = dict[str, MasterView | RunbookError]
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from local_host import ME, MY_GROUP, LocalHost
-from mesos_payloads import payload
-from mesos_site import site
 
 from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.flags import ListFlag, flag_differences, master_flags, running_slave_flags, slave_flags
 from runbook.steps import File
+from tests.support.hosts.local import ME, MY_GROUP, LocalHost
+from tests.support.recorded.mesos import payload
+from tests.support.samples.mesos_site import site
 
 SITE = site(more="mesos: {slave: {cpus: 2, mem: 1536}}")
 HOST = SITE.hosts[0]

@@ -5,11 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from given_facts import printing
-from mesos_payloads import payload, text
-from mesos_site import site
-from model_daemons import start
-from model_mesos import MesosHost
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
@@ -23,6 +18,11 @@ from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.slave.forecast import ENDED_TASKS, Forecast, forecast_host, table
 from runbook.services.mesos.slave.tasks import live_tasks
 from runbook.site import Site
+from tests.support.models.daemons import start
+from tests.support.models.given_facts import printing
+from tests.support.models.mesos import MesosHost
+from tests.support.recorded.mesos import payload, text
+from tests.support.samples.mesos_site import site
 
 SITE = site()
 """The parameters with which the slave runs."""

@@ -10,13 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fleet import Fleet
-from local_host import MINE
-from logged_ids import logged_ids
-from mesos_payloads import payload, text
-from mesos_site import site
-from model_host import on_models
-from model_mesos import MesosHost
 
 from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
 from runbook.facts import Unknown
@@ -43,6 +36,13 @@ from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.slave.reset import EndLeftoverTasks, latest_path
 from runbook.services.mesos.slave.tasks import live_tasks
 from runbook.steps import Absent, File
+from tests.support.hosts.local import MINE
+from tests.support.hosts.loopback import Fleet
+from tests.support.logged_ids import logged_ids
+from tests.support.models.host import on_models
+from tests.support.models.mesos import MesosHost
+from tests.support.recorded.mesos import payload, text
+from tests.support.samples.mesos_site import site
 
 SITE = site()
 START, RESTART, STOP = (Change("", actions=(action,)) for action in ("start", "restart", "stop"))

@@ -11,12 +11,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from loopback import Loopback, Request, answer
-from mesos_payloads import payload
-from mesos_site import site
 
 from runbook.services.mesos.client import Masters, MesosMaster
 from runbook.services.mesos.slave.maintenance import SCHEDULE, MachineMode, MaintenanceMode
+from tests.support.doubles.http_server import Loopback, Request, answer
+from tests.support.recorded.mesos import payload
+from tests.support.samples.mesos_site import site
 
 RECORDED = {entry["case"]: entry for entry in payload("nine-chapters/maintenance.json")}
 SCHEDULED, DOWN = (json.loads(RECORDED[case]["body"]) for case in ("schedule read back", "status when down"))

@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from mesos_payloads import payload
 
 from runbook.errors import UnexpectedAnswer
 from runbook.services.common.http.client import Answer
 from runbook.services.mesos.model import ClusterState, MesosAmounts, SlaveRecord, decode_state
 from runbook.site.ports import PortRanges
+from tests.support.recorded.mesos import payload
 
 PAYLOADS = Path(__file__).parents[3] / "payloads"
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from mesos_payloads import payload
 
 from runbook.services.mesos.resources import parse_attributes, parse_resources, resources_of_json, show
 from runbook.site.ports import PortRanges
+from tests.support.recorded.mesos import payload
 
 
 def test_resources_of_a_flag() -> None:

@@ -6,12 +6,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import LocalHost
-from mesos_payloads import payload, text
 
 from runbook._released.mesos import ReleasedMachine
 from runbook.services.mesos.slave.info import Machine, SlaveInfo, incompatibilities
 from runbook.site.ports import PortRanges
+from tests.support.hosts.local import LocalHost
+from tests.support.recorded.mesos import payload, text
 
 STATE = payload("three-masters/slave2_state.json")
 GIGABYTE = 1 << 30

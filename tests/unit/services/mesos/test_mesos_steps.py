@@ -10,12 +10,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from daemon_settings import first_settings, new
-from local_host import ME, MY_GROUP, LocalHost, write_program
-from mesos_site import site
-from model_daemons import start
-from model_host import STARTED, ModelHost
-from model_mesos import MesosHost
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change, Step
@@ -37,6 +31,12 @@ from runbook.services.mesos.slave.steps import slave_service
 from runbook.services.mesos.steps import install, without_slave
 from runbook.site import Site
 from runbook.steps import Absent, File, Lines, Service
+from tests.support.hosts.local import ME, MY_GROUP, LocalHost, write_program
+from tests.support.models.daemon_settings import first_settings, new
+from tests.support.models.daemons import start
+from tests.support.models.host import STARTED, ModelHost
+from tests.support.models.mesos import MesosHost
+from tests.support.samples.mesos_site import site
 
 OLD, NEW = "03027f2a-2478-484b-971f-9994934aaeb6-S1", "38cf8781-4bd3-46f3-bbbf-c41abc43a638-S0"
 

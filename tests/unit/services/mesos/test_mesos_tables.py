@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pandas as pd
 import pytest
-from mesos_payloads import payload
 
 from runbook.services.common.typed_table import Schema
 from runbook.services.mesos.tables import (
@@ -21,6 +20,7 @@ from runbook.services.mesos.tables import (
     tasks_table,
 )
 from runbook.site.ports import PortRanges
+from tests.support.recorded.mesos import payload
 
 LEADER = payload("three-masters/leader_state.json")
 ONE_NODE = payload("one-node/master_state.json")

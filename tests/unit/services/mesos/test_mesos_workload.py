@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from model_mesos import HUNG, MesosHost
 
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
@@ -13,6 +12,7 @@ from runbook.facts.system import ReaderId
 from runbook.facts.units import Unit
 from runbook.services.mesos.slave.reset import EndSlaveTasks
 from runbook.services.mesos.workload import MesosWorkload
+from tests.support.models.mesos import HUNG, MesosHost
 
 STOPPED = {RunningContainers: Unknown("Cannot connect to the Docker daemon")}
 

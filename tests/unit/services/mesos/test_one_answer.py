@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from model_cluster import ModelCluster
 
 from runbook.errors import NoLeader
 from runbook.pages.board.health import ClusterReadings, node_states
@@ -22,6 +21,7 @@ from runbook.services.mesos.rules import slaves
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.overview.parts import framework_problem, slaves_status
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
 
 ONE, TWO = "192.0.2.1", "192.0.2.2"
 SITE = Site.parse(

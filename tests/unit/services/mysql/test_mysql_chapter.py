@@ -6,12 +6,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from opening import opener
 
 from runbook.errors import ParameterError
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.mysql.chapter import MySql
+from tests.support.running.opening import opener
 
 Open = Callable[..., MySql]
 

@@ -7,9 +7,6 @@ from datetime import datetime
 from typing import Any
 
 import pytest
-from docker_payloads import CONTAINERS
-from marathon_answers import task
-from mysql_site import CONTAINER, site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable, LoginRefused, NotFound, NotReady, RunbookError
 from runbook.services.marathon.tables import Task, with_host_names
@@ -17,6 +14,9 @@ from runbook.services.mysql import checks
 from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow, agreement, earlier_proof, outlived, placed
 from runbook.services.mysql.client import MySqlCatalog
 from runbook.services.mysql.host import DataHost, MySqlContainer
+from tests.support.recorded.docker import CONTAINERS
+from tests.support.samples.marathon_answers import task
+from tests.support.samples.mysql_site import CONTAINER, site
 
 PLACE = Placement("mysql.1", "node2", "198.51.100.12", 8500, "healthy")
 HOST = DataHost(docker=True, image=True, directory="initialised", containers=(CONTAINER,))

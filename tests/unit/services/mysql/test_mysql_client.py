@@ -13,9 +13,6 @@ from pathlib import Path
 
 import pymysql
 import pytest
-from docker_payloads import answer
-from local_host import PRESENT
-from mysql_site import ROOT_PASSWORD
 
 from runbook.errors import (
     ConnectionCut,
@@ -32,6 +29,9 @@ from runbook.errors import (
 from runbook.remote.hosts import Output
 from runbook.secrets import Secret
 from runbook.services.mysql.client import Account, MySqlCatalog, MySqlServer, exec_script, read_catalog
+from tests.support.hosts.local import PRESENT
+from tests.support.recorded.docker import answer
+from tests.support.samples.mysql_site import ROOT_PASSWORD
 
 ROOT = Account("root", Secret(ROOT_PASSWORD))
 

@@ -10,9 +10,6 @@ from pathlib import Path
 from unittest.mock import MagicMock
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site, parameters
-from model_host import ModelHost, on_models
-from opening import opener
 
 from runbook.errors import (
     ChapterFailed,
@@ -44,6 +41,9 @@ from runbook.services.mysql.steps import data_host, mysql_app, retired_secrets, 
 from runbook.services.versions.table import Component
 from runbook.site import Site
 from runbook.site.mysql_definition import TEMPLATE
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
+from tests.support.models.host import ModelHost, on_models
+from tests.support.running.opening import opener
 
 SECOND = ", {name: node2, address: 127.0.0.2, roles: [mesos_slave, docker]}]\n"
 IMAGE = f'images: {{mysql: {{tag: "mysql:5.7.13", file: mysql.tar, sha256: "{"0" * 64}"}}}}\n'

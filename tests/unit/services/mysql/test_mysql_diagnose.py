@@ -9,11 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from container_hosts import with_containers
-from local_host import PRESENT, LocalHost, write_program
-from model_cluster import ModelCluster
-from model_host import ModelHost
-from mysql_site import CONTAINER, PASSWORD, ROOT_PASSWORD, site
 
 from runbook.causes.rule import Rule
 from runbook.errors import (
@@ -33,6 +28,11 @@ from runbook.services.mysql.rules import clients, server
 from runbook.services.mysql.rules.clients import ListedClient, ServerState
 from runbook.services.mysql.rules.server import of_log
 from runbook.services.mysql.steps import secrets_directory
+from tests.support.hosts.local import PRESENT, LocalHost, write_program
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.containers import with_containers
+from tests.support.models.host import ModelHost
+from tests.support.samples.mysql_site import CONTAINER, PASSWORD, ROOT_PASSWORD, site
 
 ENDED = replace(CONTAINER, running=False, exit_code=1, finished="2016-08-03T07:32:20Z")
 

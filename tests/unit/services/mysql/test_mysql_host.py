@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from model_host import ModelHost, on_models
-from mysql_site import site
 
 from runbook.errors import HostUnreachable, NotFound
 from runbook.facts import Unknown
@@ -15,6 +13,8 @@ from runbook.facts.files import DirectoryEntries
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.remote.hosts import Hosts
 from runbook.services.mysql.host import DataHost, MySqlContainer
+from tests.support.models.host import ModelHost, on_models
+from tests.support.samples.mysql_site import site
 
 NEVER = "0001-01-01T00:00:00Z"
 

@@ -5,9 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from docker_payloads import IMAGE, archive
-from model_docker import with_image
-from mysql_site import SECRETS, site
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Step
@@ -15,6 +12,9 @@ from runbook.services.docker.steps import image_steps
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.steps import preparation
 from runbook.site import ImageParameters
+from tests.support.models.docker import with_image
+from tests.support.recorded.docker import IMAGE, archive
+from tests.support.samples.mysql_site import SECRETS, site
 
 
 def loading(tag: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Step, Step]:

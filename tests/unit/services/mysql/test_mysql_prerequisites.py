@@ -8,9 +8,6 @@ from functools import cache
 from typing import Any
 
 import pytest
-from marathon_answers import in_11, task
-from mesos_payloads import payload
-from mysql_site import CONTAINER, site
 
 from runbook.errors import EndpointUnreachable, HostUnreachable
 from runbook.findings import Severity
@@ -22,6 +19,9 @@ from runbook.services.mysql.prerequisites import Prerequisites
 from runbook.services.mysql.steps import mysql_app
 from runbook.services.versions.table import Component
 from runbook.site import MySqlParameters, Site
+from tests.support.recorded.mesos import payload
+from tests.support.samples.marathon_answers import in_11, task
+from tests.support.samples.mysql_site import CONTAINER, site
 
 ADDRESS = "198.51.100.12"
 FLAGS = {"containerizers": "docker,mesos", "docker_stop_timeout": "30secs"}

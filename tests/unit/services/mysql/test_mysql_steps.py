@@ -8,10 +8,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import ME, MY_GROUP, PRESENT, SHELLS, LocalHost
-from marathon_answers import in_11, in_15
-from model_host import ModelHost
-from mysql_site import PASSWORD, ROOT_PASSWORD, SECRETS, site
 
 from runbook.errors import ParameterError, SecretError
 from runbook.secrets import redact
@@ -27,6 +23,10 @@ from runbook.services.mysql.steps import (
 from runbook.site import Site
 from runbook.steps import Directory, File
 from runbook.steps.images import Image
+from tests.support.hosts.local import ME, MY_GROUP, PRESENT, SHELLS, LocalHost
+from tests.support.models.host import ModelHost
+from tests.support.samples.marathon_answers import in_11, in_15
+from tests.support.samples.mysql_site import PASSWORD, ROOT_PASSWORD, SECRETS, site
 
 
 @pytest.fixture(autouse=True)

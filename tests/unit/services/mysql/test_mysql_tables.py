@@ -5,12 +5,12 @@ from __future__ import annotations
 from datetime import datetime
 
 import pytest
-from mysql_site import PASSWORD, SECRETS, site
 
 from runbook.errors import LoginRefused
 from runbook.services.mysql import tables
 from runbook.services.mysql.checks import ClientAnswer, Placement, ProofRow
 from runbook.services.mysql.client import MySqlCatalog
+from tests.support.samples.mysql_site import PASSWORD, SECRETS, site
 
 SHOWN = MySqlCatalog("10.11.6", ("BucketList", "mysql"), {"mysql": ("user", "db"), "BucketList": ()})
 

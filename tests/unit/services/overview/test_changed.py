@@ -3,8 +3,6 @@
 from pathlib import Path
 
 import pytest
-from model_cluster import ModelCluster
-from model_host import ModelHost
 
 from runbook.causes import Area
 from runbook.causes.diagnosis import Diagnosis
@@ -16,6 +14,8 @@ from runbook.services.overview.changed_text import comparison_lines
 from runbook.services.overview.comparison import compared_sections
 from runbook.services.overview.parts import PartStatus
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.host import ModelHost
 
 HOSTS = "".join(f"- {{name: node{n}, address: 127.0.0.{n}, roles: [zookeeper]}}\n" for n in (1, 2, 3))
 SITE = Site.parse(f"name: x\nhosts:\n{HOSTS}", Path("x.yml"))

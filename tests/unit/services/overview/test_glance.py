@@ -3,9 +3,6 @@
 from pathlib import Path
 
 import pytest
-from model_cluster import ModelCluster
-from model_docker import running_docker, silenced
-from model_system import with_system
 
 from runbook.facts.containers import ListedContainer, RunningContainers
 from runbook.facts.disks import Disk, DiskSpace
@@ -14,6 +11,9 @@ from runbook.facts.names import Interfaces
 from runbook.facts.replies import HttpReply, Reply
 from runbook.services.overview.glance import is_suspect, signs
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.docker import running_docker, silenced
+from tests.support.models.system import with_system
 
 SITE = Site.parse("name: x\nhosts: [{name: node1, address: 192.0.2.1, roles: [docker, registry]}]", Path("x.yml"))
 

@@ -5,9 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from model_docker import running_docker, silenced
-from model_host import ModelHost
-from model_system import with_system
 
 from runbook.facts import Unknown
 from runbook.facts.containers import AllContainers, ListedContainer
@@ -18,6 +15,9 @@ from runbook.facts.processes import WorkingDirectories
 from runbook.services.overview import leftovers
 from runbook.services.overview.leftovers import ManualLeftover
 from runbook.site import Site
+from tests.support.models.docker import running_docker, silenced
+from tests.support.models.host import ModelHost
+from tests.support.models.system import with_system
 
 SITE = Site.parse(
     "name: test\nhosts:\n  - {name: node1, address: 198.51.100.11, roles: [zookeeper, mesos_master, mesos_slave, "

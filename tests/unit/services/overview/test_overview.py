@@ -5,10 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from model_docker import HUNG, add_container, running_docker, silenced, without_docker
-from model_host import ModelHost
-from model_system import with_system
-from zookeeper_payloads import site
 
 from runbook.errors import ChapterFailed, DriftFound
 from runbook.facts import Unknown
@@ -20,6 +16,10 @@ from runbook.rollout.resuming.scope import Scope
 from runbook.services.overview import preflight
 from runbook.services.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, versions
 from runbook.services.overview.preflight import Preflight
+from tests.support.models.docker import HUNG, add_container, running_docker, silenced, without_docker
+from tests.support.models.host import ModelHost
+from tests.support.models.system import with_system
+from tests.support.recorded.zookeeper import site
 
 HOME = site().zookeeper.home
 

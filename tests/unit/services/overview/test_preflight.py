@@ -8,12 +8,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from container_hosts import with_containers
-from fleet import Fleet
-from model_docker import HUNG, running_docker, silenced
-from model_host import ModelHost
-from model_system import GB, disk, networked, with_system
-from needs import needs_program
 from rich.console import Console
 
 from runbook.cli import main
@@ -44,6 +38,12 @@ from runbook.services.overview.host_report import HostReport
 from runbook.services.overview.preflight import Preflight
 from runbook.site import ROLES as FACTS
 from runbook.site import Site
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.containers import with_containers
+from tests.support.models.docker import HUNG, running_docker, silenced
+from tests.support.models.host import ModelHost
+from tests.support.models.system import GB, disk, networked, with_system
+from tests.support.needs import needs_program
 
 OK, WARNING, PROBLEM, UNKNOWN = Severity.OK, Severity.WARNING, Severity.PROBLEM, Severity.UNKNOWN
 NOW = 1_800_000_000.0

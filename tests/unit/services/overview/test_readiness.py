@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from mesos_site import site
-
 from runbook.findings import Finding, Severity
 from runbook.remote.hosts import Hosts
 from runbook.services.overview.chapter import readiness
 from runbook.services.overview.preflight import Preflight
+from tests.support.samples.mesos_site import site
 
 
 def test_an_unknown_check_does_not_pass_for_a_ready_host() -> None:

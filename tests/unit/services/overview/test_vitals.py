@@ -4,10 +4,6 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from model_cluster import ModelCluster
-from model_docker import running_docker, stopped_docker
-from model_host import ModelHost
-from model_system import with_system
 
 from runbook.errors import (
     AuthenticationRefused,
@@ -31,6 +27,10 @@ from runbook.services.overview.mysql_row import ask_mysql
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.services.overview.vitals import Vitals
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.docker import running_docker, stopped_docker
+from tests.support.models.host import ModelHost
+from tests.support.models.system import with_system
 
 WELL = PartStatus("ZooKeeper", Severity.OK, "node1 leads", {})
 WITH_MYSQL = Site.parse(

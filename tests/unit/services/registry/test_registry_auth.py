@@ -13,7 +13,6 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from loopback import Loopback, Piece, Request, answer
 from requests.structures import CaseInsensitiveDict
 
 from runbook import secrets
@@ -22,6 +21,7 @@ from runbook.secrets import Secret
 from runbook.services.common.http.client import Answer, Timeouts
 from runbook.services.registry import Registry
 from runbook.services.registry.auth import Challenge, RegistryAuth, challenges
+from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 
 USER, PASSWORD = "operator", "correct horse battery"
 CREDENTIALS = (USER, Secret(PASSWORD))

@@ -5,15 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from certificates import Authority, write
-from fake_registry import FakeRegistry
-from registry_site import TLS, ZERO
 
 from runbook.chapter import Chapter
 from runbook.errors import CheckFailed, EndpointUnreachable, GateRefused, ParameterError
 from runbook.remote.modes import Status
 from runbook.services.registry import Registry, chapter
 from runbook.services.registry.chapter import RegistryChapter
+from tests.support.doubles.registry import FakeRegistry
+from tests.support.samples.certificates import Authority, write
+from tests.support.samples.registry_site import TLS, ZERO
 
 
 @pytest.fixture

@@ -9,10 +9,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from fake_registry import FakeRegistry, image
-from local_host import LocalHost, write_program
-from model_host import ModelHost, on_models
-from registry_site import ADDRESS, TLS, ZERO, site
 
 from runbook import events
 from runbook.errors import CheckFailed, EndpointUnreachable, ManifestUnknown
@@ -24,6 +20,10 @@ from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import Piece, question
 from runbook.services.registry import ImageConfig, Registry, checks
 from runbook.services.registry.checks import DockerCommand
+from tests.support.doubles.registry import FakeRegistry, image
+from tests.support.hosts.local import LocalHost, write_program
+from tests.support.models.host import ModelHost, on_models
+from tests.support.samples.registry_site import ADDRESS, TLS, ZERO, site
 
 
 class FakeHosts:

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from loopback import Loopback, Piece, Request, answer
 from requests.structures import CaseInsensitiveDict
 
 from runbook.errors import (
@@ -49,6 +48,7 @@ from runbook.services.registry.manifests import (
 )
 from runbook.services.registry.names import digest_of, is_digest, repository_name, tag_name
 from runbook.site import Site
+from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 
 RECORDED: Mapping[str, Any] = json.loads(
     (Path(__file__).parents[3] / "payloads/registry-2.8.2/answers.json").read_text(encoding="utf-8")

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from container_hosts import with_containers, without_docker
-from model_host import ModelHost
-from registry_site import inspected, site
 
 from runbook.errors import HostUnreachable
 from runbook.facts import Unknown
 from runbook.services.registry.container import ContainerReport
+from tests.support.models.containers import with_containers, without_docker
+from tests.support.models.host import ModelHost
+from tests.support.samples.registry_site import inspected, site
 
 NODE = site().hosts[0]
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from registry_site import ADDRESS
 
 from runbook.services.registry import docker_errors, proxy
+from tests.support.samples.registry_site import ADDRESS
 
 DOCUMENT = f"Get https://{ADDRESS}/v1/_ping: tls: oversized record received with length 20527"
 PUSHED = f"""\

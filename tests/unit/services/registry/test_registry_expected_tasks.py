@@ -8,10 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_marathon import marathon_site, parameters
-from model_docker import add_container, running_docker, silenced, stopped_docker, without_docker
-from model_host import ModelHost
-from registry_site import ZERO
 
 from runbook.remote.engine.step import ANYTHING, Change
 from runbook.remote.modes import Mode
@@ -20,6 +16,10 @@ from runbook.services.registry.expected_tasks import ExpectedTasks, due_apps
 from runbook.services.registry.steps import trust_steps
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
+from tests.support.doubles.marathon import marathon_site, parameters
+from tests.support.models.docker import add_container, running_docker, silenced, stopped_docker, without_docker
+from tests.support.models.host import ModelHost
+from tests.support.samples.registry_site import ZERO
 
 SITE = Site.parse(
     f"""\

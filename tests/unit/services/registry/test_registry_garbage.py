@@ -12,9 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from container_hosts import with_containers
-from fake_registry import FakeRegistry
-from registry_site import site
 
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
 from runbook.facts import HostFacts
@@ -39,6 +36,9 @@ from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST, De
 from runbook.services.registry.tables import TaggedImage
 from runbook.site import HostParameters
 from runbook.steps import api
+from tests.support.doubles.registry import FakeRegistry
+from tests.support.models.containers import with_containers
+from tests.support.samples.registry_site import site
 
 A, B, C = (f"sha256:{letter * 64}" for letter in "abc")
 

@@ -9,11 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from container_hosts import with_containers, without_docker
-from docker_payloads import answer
-from local_host import PRESENT, LocalHost
-from model_host import ModelHost, on_models
-from registry_site import site
 
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.facts import Unknown
@@ -27,6 +22,11 @@ from runbook.services.registry import garbage, steps
 from runbook.services.registry.garbage import RunGarbageCollector
 from runbook.services.registry.location import CONFIG, LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings, config_path
 from runbook.steps.container_host import starting_units
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.containers import with_containers, without_docker
+from tests.support.models.host import ModelHost, on_models
+from tests.support.recorded.docker import answer
+from tests.support.samples.registry_site import site
 
 OFFICIAL = f"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {STORAGE}\nhttp:\n  addr: :5000\n"
 IMAGES = {image: {"Cmd": [CONFIG], "Volumes": {STORAGE: {}}} for image in ("sha256:1", "sha256:2")}

@@ -8,13 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from container_hosts import listening, with_containers, without_docker
-from local_host import LocalHost
-from loopback import Loopback
-from model_cluster import ModelCluster
-from model_docker import running_docker
-from model_host import ModelHost
-from registry_site import ADDRESS, EDITED, PACKAGED, inspected, site
 
 from runbook._util.hashing import sha256
 from runbook.causes.rule import Rule
@@ -30,6 +23,13 @@ from runbook.findings import Finding
 from runbook.services.registry.questions import is_read_only
 from runbook.services.registry.rules import clients, server
 from runbook.services.registry.trust import KEY
+from tests.support.doubles.http_server import Loopback
+from tests.support.hosts.local import LocalHost
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.containers import listening, with_containers, without_docker
+from tests.support.models.docker import running_docker
+from tests.support.models.host import ModelHost
+from tests.support.samples.registry_site import ADDRESS, EDITED, PACKAGED, inspected, site
 
 SILENT = EndpointUnreachable("Connection refused", "start it")
 HTTP, REFUSED = Reply("HTTP/1.1 200 OK"), Reply(error="Connection refused")

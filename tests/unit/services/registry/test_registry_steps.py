@@ -8,11 +8,7 @@ from pathlib import Path
 
 import bcrypt
 import pytest
-from certificates import NOW, Authority, write
-from container_hosts import with_containers, without_docker
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
-from model_host import CLOCK, ModelHost
-from registry_site import TLS, site
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts import Unknown
@@ -22,6 +18,10 @@ from runbook.services.registry import steps
 from runbook.services.registry.certificate import Certificate
 from runbook.services.registry.steps import READ_ONLY, Htpasswd, RestartIfFilesNewer
 from runbook.steps import File
+from tests.support.models.containers import with_containers, without_docker
+from tests.support.models.host import CLOCK, ModelHost
+from tests.support.samples.certificates import NOW, Authority, write
+from tests.support.samples.registry_site import TLS, site
 
 USERS = f"{TLS}, user: operator, password: 'env:REGISTRY_TEST_PASSWORD'"
 PASSWORD = "correct horse battery"

@@ -7,14 +7,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import write_program
-from registry_site import site
 
 from runbook._util.hashing import sha256
 from runbook.findings import Finding
 from runbook.remote.hosts import Output
 from runbook.services.registry.garbage import DryRunFailed, Garbage, dry_run_script, read_dry_run
 from runbook.services.registry.storage import damaged_files, damaged_script
+from tests.support.hosts.local import write_program
+from tests.support.samples.registry_site import site
 
 HEX = "a" * 64
 REVISION = f"repositories/team/app/_manifests/revisions/sha256/{HEX}/link"

@@ -9,7 +9,6 @@ from datetime import UTC, datetime, timedelta
 
 import pandas as pd
 import pytest
-from loopback import Loopback, Piece, Request, answer
 
 from runbook.errors import AccessDenied, EndpointUnreachable
 from runbook.services.common.typed_table import Schema
@@ -28,6 +27,7 @@ from runbook.services.registry import (
 from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST, OCI_INDEX, OCI_MANIFEST, SCHEMA1
 from runbook.services.registry.names import digest_of
 from runbook.services.registry.tables import LAYERS, REPOSITORIES, TAGS, for_people
+from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 
 NOW = datetime(2016, 6, 3, tzinfo=UTC)
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from fake_registry import FakeRegistry
 
 from runbook import events
 from runbook.errors import GateRefused, ManifestUnknown, StepFailed
@@ -16,6 +15,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.steps import api
+from tests.support.doubles.registry import FakeRegistry
 
 SHOP = "web/shop"
 

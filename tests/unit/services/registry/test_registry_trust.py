@@ -7,14 +7,6 @@ from dataclasses import replace
 from typing import TypeVar
 
 import pytest
-from model_docker import (
-    add_container,
-    running_docker,
-    without_docker,
-)
-from model_host import CLOCK, STARTED, ModelHost, on_models
-from registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, site
-from registry_trust import read_trust
 
 from runbook._util.hashing import sha256
 from runbook.errors import HostUnreachable, StepFailed
@@ -29,6 +21,10 @@ from runbook.services.registry.trust import DROPIN, KEY, Trust, covers, insecure
 from runbook.site import Site
 from runbook.steps import Absent, File
 from runbook.steps.json_file import JsonMembers
+from tests.support.models.docker import add_container, running_docker, without_docker
+from tests.support.models.host import CLOCK, STARTED, ModelHost, on_models
+from tests.support.models.registry_trust import read_trust
+from tests.support.samples.registry_site import ADDRESS, EDITED, PACKAGED, TLS, UNIT, site
 
 SYSCONFIG = UNIT.replace(
     "ExecStart=/usr/bin/docker daemon -H fd://",

@@ -11,13 +11,13 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 import pytest
-from zookeeper_payloads import recorded, site
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
 from runbook.services.common.zookeeper_session import session
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import ServerStats, four_letter_word, parse_mntr, parse_srvr
 from runbook.services.zookeeper.config import ZooCfg
+from tests.support.recorded.zookeeper import recorded, site
 
 # answers of members
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from zookeeper_payloads import HADOOP, recorded, site
 
 from runbook.services.zookeeper.config import (
     ServerLine,
@@ -15,6 +14,7 @@ from runbook.services.zookeeper.config import (
     running_differences,
     server_lines,
 )
+from tests.support.recorded.zookeeper import HADOOP, recorded, site
 
 # the format
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from unittest.mock import MagicMock
 
 import pytest
-from model_host import STARTED, ModelHost, on_models
-from zookeeper_payloads import HADOOP, ZOO_CFG, recorded, running_member, site
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.step import Change
@@ -17,6 +15,8 @@ from runbook.services.zookeeper.config import ZooCfg, running_differences
 from runbook.services.zookeeper.running import RunningMember, RunningSettings
 from runbook.services.zookeeper.settings import declarable
 from runbook.services.zookeeper.steps import service, settings
+from tests.support.models.host import STARTED, ModelHost, on_models
+from tests.support.recorded.zookeeper import HADOOP, ZOO_CFG, recorded, running_member, site
 
 
 def member(version: str = "3.4.6") -> ModelHost:

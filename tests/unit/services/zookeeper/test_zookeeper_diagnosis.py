@@ -16,10 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from local_host import PRESENT, LocalHost
-from model_cluster import ModelCluster
-from model_host import ModelHost, on_models
-from zookeeper_payloads import PAYLOADS, recorded, site_in
 
 from runbook.causes import Area
 from runbook.causes.diagnosis import find_causes
@@ -40,6 +36,11 @@ from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.services.zookeeper.questions import ensemble, member_loads
 from runbook.services.zookeeper.report import complaints as complaints_in
 from runbook.services.zookeeper.rules import configuration, data, process
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.cluster import ModelCluster
+from tests.support.models.host import ModelHost, on_models
+from tests.support.paths import PAYLOADS
+from tests.support.recorded.zookeeper import recorded, site_in
 
 JAVA = f"java -cp /etc/zookeeper/conf:/usr/share/zookeeper.jar org.apache.zookeeper.server.quorum.{PROCESS} zoo.cfg"
 LOGS = PAYLOADS / "zookeeper-3.8" / "logs"

@@ -12,11 +12,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from fleet import Fleet
-from local_host import ME, LocalHost, write_program
-from model_host import on_models
-from needs import needs_root
-from zookeeper_payloads import HADOOP, PID_FILE, ZOO_CFG, running_member, site, site_in
 
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
@@ -38,6 +33,11 @@ from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.running import RunningMember, refuse_split
 from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import Site
+from tests.support.hosts.local import ME, LocalHost, write_program
+from tests.support.hosts.loopback import Fleet
+from tests.support.models.host import on_models
+from tests.support.needs import needs_root
+from tests.support.recorded.zookeeper import HADOOP, PID_FILE, ZOO_CFG, running_member, site, site_in
 
 HOSTS = 3
 

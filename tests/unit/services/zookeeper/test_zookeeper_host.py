@@ -9,9 +9,6 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from local_host import ME, PRESENT, LocalHost
-from model_host import STARTED, ModelHost, on_models
-from zookeeper_payloads import HADOOP, ZOO_CFG, running_member, site, site_in
 
 from runbook._util.hashing import sha256
 from runbook.errors import ParameterError, StepFailed
@@ -34,6 +31,9 @@ from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
 from runbook.services.zookeeper.running import RunningMember
 from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import Site, zookeeper_archive
+from tests.support.hosts.local import ME, PRESENT, LocalHost
+from tests.support.models.host import STARTED, ModelHost, on_models
+from tests.support.recorded.zookeeper import HADOOP, ZOO_CFG, running_member, site, site_in
 
 WANTS = "/etc/systemd/system/multi-user.target.wants"
 ENV = "/etc/zookeeper/conf/zookeeper-env.sh"

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 import pytest
-from model_cluster import ModelCluster
-from zookeeper_payloads import HADOOP, ZOO_CFG, recorded, running_member, site
 
 from runbook.causes.thresholds import Thresholds
 from runbook.facts import FactUnknown, Unknown
@@ -19,6 +17,8 @@ from runbook.services.zookeeper.questions import MemberLoad, connections, ensemb
 from runbook.services.zookeeper.rules import load, quorum
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 from runbook.site import Site
+from tests.support.models.cluster import ModelCluster
+from tests.support.recorded.zookeeper import HADOOP, ZOO_CFG, recorded, running_member, site
 
 STATS = parse_srvr(recorded("zookeeper-3.4.6/leader.srvr.txt"))
 

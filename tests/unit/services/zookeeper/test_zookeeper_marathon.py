@@ -6,10 +6,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from fake_marathon import FakeMarathon, marathon_site
-from marathon_answers import VERSION
-from mesos_payloads import payload
-from zookeeper_payloads import site as zookeeper_site
 
 from runbook.errors import EndpointUnreachable, GateRefused, NoLeader
 from runbook.remote.checks import CheckOutcome
@@ -28,6 +24,10 @@ from runbook.services.zookeeper.marathon import (
     without_restart,
 )
 from runbook.site import Site
+from tests.support.doubles.marathon import FakeMarathon, marathon_site
+from tests.support.recorded.mesos import payload
+from tests.support.recorded.zookeeper import site as zookeeper_site
+from tests.support.samples.marathon_answers import VERSION
 
 
 class Mesos:

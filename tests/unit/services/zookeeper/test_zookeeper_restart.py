@@ -8,9 +8,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, LocalHost, write_program
-from model_host import STARTED, ModelHost
-from zookeeper_payloads import running_member, site, site_in
 
 from runbook._util.concurrency import poll
 from runbook.errors import StepFailed
@@ -20,6 +17,9 @@ from runbook.services.zookeeper.config import member_differences, server_lines
 from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
 from runbook.services.zookeeper.steps import RunningMember, identity, service, settings
+from tests.support.hosts.local import PRESENT, LocalHost, write_program
+from tests.support.models.host import STARTED, ModelHost
+from tests.support.recorded.zookeeper import running_member, site, site_in
 
 CONF, HOME = site().zookeeper.conf_dir, site().zookeeper.home
 ENV = f"{CONF}/zookeeper-env.sh"

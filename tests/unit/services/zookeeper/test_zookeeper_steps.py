@@ -6,9 +6,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from local_host import PRESENT, LocalHost
-from model_host import STARTED, ModelHost
-from zookeeper_payloads import HADOOP, ZOO_CFG, running_member, site, site_in
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts.files import PathStatus, RealPath
@@ -28,6 +25,9 @@ from runbook.services.zookeeper.steps import (
     settings,
 )
 from runbook.site import Site
+from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.models.host import STARTED, ModelHost
+from tests.support.recorded.zookeeper import HADOOP, ZOO_CFG, running_member, site, site_in
 
 STATIC = """\
 tickTime=2000

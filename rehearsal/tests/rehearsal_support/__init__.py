@@ -1,0 +1,1 @@
+"""What the tests of the doubles share. Begin with `contract_fixtures`; `replay` compares with recordings."""

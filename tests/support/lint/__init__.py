@@ -1,0 +1,1 @@
+"""Rules for the scripts that the product sends to hosts, and for its notebooks."""

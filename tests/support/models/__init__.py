@@ -1,0 +1,1 @@
+"""Hosts and clusters as data, on which the product decides without any script. Begin with `host`."""

@@ -1,0 +1,1 @@
+"""Real programs on the loopback, from Debian or `conda_forge`."""

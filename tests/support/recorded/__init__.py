@@ -1,0 +1,1 @@
+"""Readers of what real programs have answered, in tests/payloads/."""

@@ -1,0 +1,1 @@
+"""Run parts of the product: a chapter, a notebook, a command, or a page's server."""

@@ -1,0 +1,1 @@
+"""Inputs that are made for tests: sites, records, backups, definitions and keys."""
