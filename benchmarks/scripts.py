@@ -14,7 +14,8 @@ from runbook.facts.system import HostPlatform, Platform
 from runbook.facts.units import Unit, UnitState
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.remote.engine.fetching import script_of
-from runbook.remote.engine.step import ProbedState, Step
+from runbook.remote.engine.probing import ProbedState
+from runbook.remote.engine.step import Step
 from runbook.remote.ssh.shell import Piece, compose, quote
 from runbook.steps import File, Package
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from runbook.remote.checks import CheckResult as CheckResult
     from runbook.remote.checks import Precondition as Precondition
     from runbook.remote.diff import Differences as Differences
-    from runbook.remote.engine.step import Change as Change
+    from runbook.remote.engine.change import Change as Change
     from runbook.remote.engine.step import StateStep as StateStep
     from runbook.remote.engine.step import Step as Step
     from runbook.remote.gates.request import GateRequest as GateRequest

@@ -104,6 +104,7 @@ def _below(package: str, modules: str) -> tuple[str, ...]:
 _MARATHON, _MESOS = "runbook.services.marathon", "runbook.services.mesos"
 
 SPLIT = {
+    "runbook.remote.engine.step": ("runbook.remote.engine.probing",),
     f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks"),
     f"{_MESOS}.chapter": _below(_MESOS, "master.chapter slave.chapter"),
     f"{_MESOS}.checks": _below(_MESOS, "master.checks slave.checks"),

@@ -39,7 +39,8 @@ NAMES: dict[str, dict[str, str]] = {
     "runbook.remote.steps": {
         **_moved("runbook._util.hashing", "sha256"),
         **_moved("runbook.remote.diff", "before_after unified_diff"),
-        **_moved("runbook.remote.engine.step", "ANYTHING Change Step"),
+        **_moved("runbook.remote.engine.step", "ANYTHING Step"),
+        **_moved("runbook.remote.engine.change", "Change"),
         **_moved(_STATE_DIRECTORY, "STATE_DIR Upload artifact_path"),
         **_moved("runbook.steps.command", "Command"),
         **_moved("runbook.steps.files", "CONTENT_CAP Absent Directory EditedFile File Lines put_away"),

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from runbook.facts.fact import Fact
 from runbook.facts.system import Clock
-from runbook.remote.engine.step import NO_PROBE, Step, host_of
+from runbook.remote.engine.probing import host_of
+from runbook.remote.engine.step import NO_PROBE, Step
 from runbook.steps import services
 
 if TYPE_CHECKING:

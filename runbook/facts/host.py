@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -94,6 +95,8 @@ class HostFacts:
     """If set, the most seconds for the login and for each script."""
     as_found = AsFound()
     """The differences from the parameters that the host keeps."""
+    probe_output = ""
+    """What the probe has printed, in the reading of a step that has one."""
 
     def __init__(self, fetch: Fetcher, name: str = "", kept: KeptFacts | None = None) -> None:
         self.name = name
@@ -132,6 +135,14 @@ class HostFacts:
         """Fetch those of the facts that are not known yet, in one execution."""
         if batches := self.lacking(facts):
             self.take(self._fetch(batches))
+
+    def with_probe_output(self, output: str) -> HostFacts:
+        """Return this reading as one step sees it. Both share all facts, also those that are fetched later."""
+        if output == self.probe_output:
+            return self
+        reading = copy(self)
+        reading.probe_output = output
+        return reading
 
     def lacking(self, facts: Iterable[AnyFact]) -> list[FactBatch]:
         """Return what must be fetched for these facts. The caller may run it with scripts of its own, for `take`."""

@@ -25,10 +25,11 @@ from runbook.remote.checks import CheckOutcome, Precondition, check
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.fetching import host_facts
 from runbook.remote.engine.guarding import CallGuards, daemon_support, rules_of
+from runbook.remote.engine.probing import ProbedState
 from runbook.remote.engine.restarts import CallRestarts
 from runbook.remote.engine.rollback import RollbackReport
 from runbook.remote.engine.run import HostRun
-from runbook.remote.engine.step import NO_PROBE, ProbedState, Step
+from runbook.remote.engine.step import NO_PROBE, Step
 from runbook.remote.engine.targets import NOT_SELECTED, READ_ONLY_HINT, Targets
 from runbook.remote.engine.turns import Turns
 from runbook.remote.engine.undo_log import UndoLog

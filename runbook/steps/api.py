@@ -26,7 +26,7 @@ from runbook.errors import (
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.diff import masked_diff
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.limit import ProposedChange, is_part_of_a_change

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook.remote.engine.step import ANYTHING, Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.secrets import mask
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.step import Change
 from runbook.remote.ssh.shell import quote
 
 # The new container is removed only if the former one still exists. An interrupted run of this can be repeated.

@@ -28,8 +28,8 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.images import InspectedImage
 from runbook.facts.listeners import Listener
 from runbook.remote.diff import ABSENT, before_after, compare_values
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.engine.step import Change, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret, mask, mask_data
 from runbook.site import Role, Site
@@ -163,14 +163,13 @@ class Container(Restartable):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (DockerInfo(), InspectedContainer(self.name), InspectedImage(self.image))
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
         def is_meant(container: ContainerDetails) -> bool:
             return container.name == self.name or not container.published_ports.keys().isdisjoint(self.ports)
 
-        return roles_of_containers(host_of(state), is_meant)
+        return roles_of_containers(host, is_meant)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if later := once_docker_answers("create and start", host, _added(self._desired({}))):
             return later
         desired, when = self._desired({}), f", once there is an image {self.image}"
@@ -366,8 +365,8 @@ class Container(Restartable):
             parts.append(f"these settings are kept: {', '.join(others)}")
         return f"{_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        host, settings = host_of(state), tuple(map(_directory, self.volumes))
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        settings = tuple(map(_directory, self.volumes))
         inspected = self._own(host)
         if not _is_up(inspected):  # one with another name may be taken over
             holders, _ = port_holders(host, self.name, self.ports)
@@ -377,15 +376,15 @@ class Container(Restartable):
         details = {"name": _name(inspected), "restart": _policy(inspected["HostConfig"].get("RestartPolicy") or {})}
         return DaemonReading(inspected["Id"], settings, details=details)
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         return return_of(former, self.name)
 
-    def has_returned(self, state: str, former: DaemonReading, failed: str) -> bool:
-        container = named_container(host_of(state), former.details["name"])
+    def has_returned(self, host: HostFacts, former: DaemonReading, failed: str) -> bool:
+        container = named_container(host, former.details["name"])
         return container is not None and container.id == former.instance and _is_up(container.inspected)
 
-    def last_log_lines(self, state: str) -> Sequence[str]:
-        log = host_of(state).value(ContainerLog(self.name, LOG_LINES))
+    def last_log_lines(self, host: HostFacts) -> Sequence[str]:
+        log = host.value(ContainerLog(self.name, LOG_LINES))
         return log.lines if log else ()
 
     def discard_script(self, former: DaemonReading) -> str:
@@ -465,7 +464,7 @@ class ServiceContainer(Container):
     managed: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
     implied: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return ()  # its chapter has the guards
 
     def foreign(self, inspected: Mapping[str, Any], host: HostFacts) -> list[str]:

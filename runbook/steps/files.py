@@ -18,7 +18,9 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest, FileText, HostFile, LinkStatus, PathStatus, WrongLabel
 from runbook.facts.paths import LARGEST
 from runbook.remote.diff import Differences, before_after, compare_values, described, lines_of, unified_diff
-from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStateStep, FactStep
+from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
@@ -108,7 +110,7 @@ def _mode_and_owner(step: File | Directory, change: Change) -> tuple[str, str]:
     return attributes["mode"].zfill(4), f"{attributes['owner']}:{attributes['group']}"
 
 
-class _FileStep(Step):
+class _FileStep(FactStep):
     """A step that writes a file: its facts, and the script that replaces the content."""
 
     path: str
@@ -219,8 +221,7 @@ class File(_FileStep):
             return (*super().needed_facts, FileDigest(self.path))
         return super().needed_facts
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if self._is_kept_link(host, lambda _: self._bytes):
             return None
         present = self.present(host)
@@ -275,8 +276,7 @@ class EditedFile(_FileStep):
     Mode and owner are preserved. A new file is created with mode 0644 and owner root.
     """
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if self._is_kept_link(host, self._edited):
             return None
         present = self.present(host)
@@ -366,7 +366,7 @@ def put_away(*paths: str) -> str:
 
 
 @dataclass(frozen=True)
-class Absent(Step):
+class Absent(FactStep):
     """A file that must not exist. It is copied to the record's backup on the host before it is removed."""
 
     path: str
@@ -386,8 +386,8 @@ class Absent(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = host_of(state).value(PathStatus(self.path))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        present = host.value(PathStatus(self.path))
         if present is None or present.kind == "link":  # no program finds a file at a dangling link
             return None
         if present.kind != "file":
@@ -399,7 +399,7 @@ class Absent(Step):
 
 
 @dataclass(frozen=True)
-class Directory(StateStep):
+class Directory(FactStateStep):
     """A directory with its mode, owner and group. Missing parents are created with mode 0755 and owner root."""
 
     path: str
@@ -423,13 +423,13 @@ class Directory(StateStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, host = super().plan(state, pending), host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         return change and replace(change, attributes=_kept_attributes(host, self, host.value(PathStatus(self.path))))
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        present = host_of(state).value(PathStatus(self.path))  # a symbolic link to a directory is accepted
-        desired = _kept_attributes(host_of(state), self, present)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        present = host.value(PathStatus(self.path))  # a symbolic link to a directory is accepted
+        desired = _kept_attributes(host, self, present)
         if present is None:
             return compare_values({}, desired)
         if present.kind != "directory":

@@ -27,7 +27,9 @@ from runbook.facts.files import FileDigest
 from runbook.facts.images import InspectedImage
 from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts, Steps
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
@@ -106,7 +108,7 @@ def repository(tag: str) -> str:
 
 
 @dataclass(frozen=True)
-class Image(Step):
+class Image(FactStep):
     """An image under an explicit tag, loaded from an archive that `docker save` made.
 
     `file` is the archive and `sha256` its hash. The archive is loaded if the host has no image with this tag, or a
@@ -183,8 +185,7 @@ class Image(Step):
         except StepFailed:
             return []  # `plan` reports it
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if self.without_archive:
             return self._plan_by_tag(host)
         images = archived(self.file)

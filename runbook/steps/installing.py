@@ -15,7 +15,7 @@ from runbook.facts.packages import InstalledPackage
 from runbook.facts.processes import ProcessDetails
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel, support_for
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 
 Value = TypeVar("Value")
 

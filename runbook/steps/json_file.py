@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change, check_path
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import check_path
 from runbook.remote.ssh.shell import quote
 from runbook.steps.files import EditedFile
 

@@ -13,11 +13,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.facts import HostFacts
 from runbook.facts.docker import is_switched_on
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryLabels
 from runbook.remote.diff import ABSENT, Differences
-from runbook.remote.engine.step import Change, StateStep, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStateStep
 from runbook.remote.ssh.shell import quote
 
 TYPE = "svirt_sandbox_file_t"
@@ -26,7 +28,7 @@ TYPES = frozenset({TYPE, "container_file_t"})
 
 
 @dataclass(frozen=True)
-class ContainerDirectory(StateStep):
+class ContainerDirectory(FactStateStep):
     """A host directory, labelled recursively so that SELinux allows containers to write to it.
 
     `files` are the files in it that other steps write.
@@ -48,8 +50,7 @@ class ContainerDirectory(StateStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (DirectoryLabels(self.path),)
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        host = host_of(state)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         labels = host.value(DirectoryLabels(self.path))
         if labels is None or not is_switched_on(host, "selinux-enabled"):
             return {}

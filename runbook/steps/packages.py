@@ -14,7 +14,9 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest
 from runbook.facts.packages import InstalledPackage
 from runbook.remote.diff import Differences, before_after
-from runbook.remote.engine.step import ANYTHING, Change, StateStep, check_name, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStateStep, FactStep
+from runbook.remote.engine.step import ANYTHING, check_name
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
@@ -30,7 +32,7 @@ _NONE = "not installed"
 
 
 @dataclass(frozen=True)
-class Package(StateStep, DaemonStep):
+class Package(FactStateStep, DaemonStep):
     """A package from the yum repositories of the host, in any version or in exactly `version` (`version-release`).
 
     Without `version`, a host that lacks the package gets the newest that the plan found. No package that obsoletes it
@@ -64,7 +66,7 @@ class Package(StateStep, DaemonStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (InstalledPackage(self.name),)
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.name)
 
     def with_choice(self, chosen: str) -> Package:
@@ -79,11 +81,10 @@ class Package(StateStep, DaemonStep):
     def _dependencies(self) -> tuple[SavedPackage, ...]:
         return self.software.packages(self.saved.needs) if self.software and self.saved else ()
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change is None:
             return None
-        host = host_of(state)
         if report := instead_of_installing(host, self.name, self.version, self.units):
             return report
         if self.version is None:
@@ -114,8 +115,8 @@ class Package(StateStep, DaemonStep):
         diff = before_after({self.name: (_NONE, version)})
         return replace(change, summary=f"{change.summary} {version}, {remark}", diff=diff, chosen=version)
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        installed = installed_as(host_of(state), self.name, self.version)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        installed = installed_as(host, self.name, self.version)
         return {self.name: (installed or _NONE, self.version or installed or "any version")}
 
     def summary(self, differences: Differences) -> str:
@@ -131,7 +132,7 @@ class Package(StateStep, DaemonStep):
 
 
 @dataclass(frozen=True)
-class Rpm(DaemonStep):
+class Rpm(FactStep, DaemonStep):
     """A package from a local RPM file, for hosts without a repository (4.1): uploaded and installed by `rpm`.
 
     `version` is `version-release`, as `rpm -q` prints it. `sha256` is the hash of `file`.
@@ -167,11 +168,10 @@ class Rpm(DaemonStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (InstalledPackage(self.package),)
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.package)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         installed = installed_as(host, self.package, self.version)
         if installed == self.version:
             return None

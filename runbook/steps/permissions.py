@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import PathStatus
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change, check_path, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import check_path
 from runbook.steps.units import ReportOnlyStep
 
 
 @dataclass(frozen=True)
-class ClosedToOthers(ReportOnlyStep):
+class ClosedToOthers(FactStep, ReportOnlyStep):
     """Reports data directories and sockets that every user may write to. Absent paths are ignored.
 
     Unlike `SafePaths` it changes nothing: a container or a client that runs as another user may depend on the mode.
@@ -34,8 +37,7 @@ class ClosedToOthers(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return [PathStatus(path) for path in self.paths]
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         modes = {file.path: file.mode for file in host.existing(self.needed_facts) if file.kind != "link"}
         writable = [path for path, mode in modes.items() if mode & 0o002]
         writable = [path for path in writable if not host.as_found.accepts(f"mode of {path}", f"{modes[path]:o}")]

@@ -16,7 +16,9 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import ProgramPath
-from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
@@ -93,7 +95,7 @@ def _directories_of_ghosts(package: Path) -> set[str]:
 
 
 @dataclass(frozen=True)
-class Dependencies(Step):
+class Dependencies(FactStep):
     """The saved packages that a program needs, where a host lacks them and has no program `unless`."""
 
     of: str
@@ -115,8 +117,7 @@ class Dependencies(Step):
             return (ProgramPath(self.unless),)
         return [InstalledPackage(package.name) for package in self.software.packages(self.files)]
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if self.unless and host.value(ProgramPath(self.unless)):
             return None
         if not (packages := to_install(self.software.packages(self.files), host)):

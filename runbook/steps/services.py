@@ -18,8 +18,10 @@ from runbook.facts.system import Clock, Platform, SupportLevel, support_for
 from runbook.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStateStep
 from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.engine.step import Change, StateStep, check_name, check_path, host_of
+from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.probes import HOST_PROCESSES
@@ -111,14 +113,14 @@ def pending_paths(change: Change) -> frozenset[str]:
 
 
 @dataclass(frozen=True)
-class _Guarded(StateStep, DaemonStep, Restartable):
+class _Guarded(FactStateStep, DaemonStep, Restartable):
     """A service whose changes have the preconditions of `guard`."""
 
     guard: Guard | None = field(default=None, kw_only=True, compare=False, repr=False)
     irreversible: str = field(default="", kw_only=True, repr=False)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change and self.irreversible:
             change = replace(change, irreversible=self.irreversible)
         return replace(change, observed="\n".join(sorted(pending))) if change and self.guard else change
@@ -204,11 +206,10 @@ class Service(_Guarded):
         process = self.process_on(host)
         return started_at(host, process) if process else None
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
-        return () if self.has_guards else roles_of_unit(host_of(state), self.name)
+    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+        return () if self.has_guards else roles_of_unit(host, self.name)
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        host = host_of(state)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         unit = self.unit_on(host)
         differences = {}
         if unit is NO_UNIT:  # without systemd, that does not mean that the service is stopped
@@ -308,22 +309,21 @@ class Service(_Guarded):
     def _request(self) -> GateRequest:
         return GateRequest(self.gate or "", self.consequence)
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        unit = self.unit_on(host_of(state))
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        unit = self.unit_on(host)
         instance = f"{unit.main_pid} since {unit.active_since}" if unit.active in ("active", "reloading") else ""
         settings = (*self.restart_if_newer, *self._files, *(f"{file}.d" for file in self._files))
         return DaemonReading(instance, settings, details={"approved": self._request.plan})
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """The gate is asked again only if the consequence is no longer the one that was approved."""
-        runs = bool(self.read_daemon(state).instance)
+        runs = bool(self.read_daemon(host).instance)
         change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
         if self.gate and (runs or self.gates_start) and self._request.plan != former.details.get("approved"):
             return change.with_gate(self.gate, self.consequence).listing(*self.listings)
         return change
 
-    def last_log_lines(self, state: str) -> Sequence[str]:
-        host = host_of(state)
+    def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         started = int(self.unit_on(host).properties.get("ExecMainStartTimestampMonotonic") or 0) / 1e6
         # What a start script passes to `logger` is not always listed under its unit.
         output = f"_SYSTEMD_UNIT={self._unit}", "+", f"SYSLOG_IDENTIFIER={self.name}"
@@ -462,7 +462,7 @@ class CommandService(_Guarded):
     def label(self) -> str:
         return f"service {self.name}"
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return () if self.has_guards else roles_of_names(self.name, self.process)
 
     @property
@@ -486,8 +486,7 @@ class CommandService(_Guarded):
             return None
         return process
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        host = host_of(state)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         process = self.process_on(host)
         if process is None:
             return {"state": ("not running", "running")} if self.running else {}
@@ -512,17 +511,17 @@ class CommandService(_Guarded):
     def keeps_running(self) -> bool:
         return self.running
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        process = self.process_on(host_of(state))
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        process = self.process_on(host)
         if process is None:
             return DaemonReading("", self.restart_if_newer)
         instance = f"{process.pid} since {process.started}"
         return DaemonReading(instance, self.restart_if_newer, details={"user": process.user})
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         # The script takes these variables from the process, which is no longer the former one.
         variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items()).encode()
-        if self.read_daemon(state).instance:
+        if self.read_daemon(host).instance:
             return Change("restart", content=variables, actions=("stop", "start"))
         return Change("start", content=variables, actions=("start",))
 

@@ -23,7 +23,9 @@ from runbook.facts.files import FileText, HostFile, PathStatus, RealPath
 from runbook.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.diff import Differences, unified_diff
-from runbook.remote.engine.step import Change, StateStep, Step, check_name, check_path, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStateStep, FactStep
+from runbook.remote.engine.step import Step, check_name, check_path
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import mask_arguments
 from runbook.steps.installing import from_packages
@@ -73,7 +75,7 @@ class UnitFile:
 
 
 @dataclass(frozen=True)
-class PackagedUnit(ReportOnlyStep):
+class PackagedUnit(FactStep, ReportOnlyStep):
     """The unit of a service as shipped in its package, with no drop-ins except the runbook's.
 
     own: the paths of the drop-ins that the runbook writes.
@@ -103,8 +105,7 @@ class PackagedUnit(ReportOnlyStep):
         verified = [ChangedFiles(self.package)] if self.verify else []
         return (Unit(self.unit), PackageFiles(self.package), *verified)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if (
             from_packages(host, PackageFiles(self.package)) is None
             and (host.value(Unit(self.unit)) or NO_UNIT).fragment
@@ -216,7 +217,7 @@ def _starts_only(text: str, command: str) -> bool:
 
 
 @dataclass(frozen=True)
-class SafePaths(StateStep):
+class SafePaths(FactStateStep):
     """A daemon's files and directories, which must be owned by root and writable only by their owner.
 
     Absent paths are ignored, and stricter modes are kept. `owners` are other users that are accepted as owners.
@@ -244,8 +245,7 @@ class SafePaths(StateStep):
     def _owners(self, host: HostFacts) -> tuple[str, ...]:
         return self.owners
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        host = host_of(state)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         differences, owners = {}, self._owners(host)
         for file in self._files(host):
             current = {"mode": f"{file.mode:o}", "owner": file.owner}

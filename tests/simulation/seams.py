@@ -287,7 +287,7 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(syslog, "steps", lambda site: ())
         for kind in shell.SETTLED:
             patch.setattr(kind, "needed_facts", ())
-            patch.setattr(kind, "plan", _ignore)
+            patch.setattr(kind, "plan_on", _ignore)
         # What only explains or displays something takes most of the time.
         patch.setattr(chapter.Chapter, "_diagnose", _ignore)
         patch.setattr(chapter.Chapter, "_report_causes", _ignore)

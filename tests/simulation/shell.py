@@ -11,9 +11,10 @@ import io
 import re
 import tarfile
 
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.former_files import FormerFile
 from runbook.remote.engine.rollback import FormerDaemon
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.drift import StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import ForeignFlags, OwnUnit

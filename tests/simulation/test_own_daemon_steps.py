@@ -12,7 +12,8 @@ import pytest
 from runbook.chapter import Chapter, section
 from runbook.facts.daemons import ProcessSearch
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import File, Package, Service
 

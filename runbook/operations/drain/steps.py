@@ -16,7 +16,7 @@ from runbook.events import emit_note
 from runbook.operations.drain.surplus import Scaling
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.model import MarathonApp

@@ -23,7 +23,8 @@ from runbook.operations.members.transition import EnsembleStage, Members, Transi
 from runbook.operations.operation import Operation
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode

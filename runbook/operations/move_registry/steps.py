@@ -11,10 +11,13 @@ import pandas as pd
 from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note, emit_progress
+from runbook.facts import HostFacts
 from runbook.facts.containers import InspectedContainer
 from runbook.facts.fact import AnyFact
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.ssh.shell import quote
 from runbook.services.marathon.apps.deployments import CHANGE, NamedAppStep
@@ -203,7 +206,7 @@ class AppImage(NamedAppStep[App]):
 
 
 @dataclass(frozen=True)
-class _Retirement(Step):
+class _Retirement(FactStep):
     """A container that is stopped and has no restart policy. It is changed only while the claims in `requires` hold."""
 
     name: str
@@ -221,8 +224,8 @@ class _Retirement(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (InspectedContainer(self.name),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        container = named_container(host_of(state), self.name)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        container = named_container(host, self.name)
         if container is None:
             return None
         policy = container.inspected["HostConfig"]["RestartPolicy"].get("Name") or "no"

@@ -14,7 +14,7 @@ from runbook._util.concurrency import poll
 from runbook._util.wording import plural
 from runbook.errors import AppLocked, StepFailed
 from runbook.events import Note, emit_note
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.deployments import CHANGE
 from runbook.services.marathon.apps.diagnose import explain_lock, slaves_of

@@ -6,18 +6,18 @@ from collections.abc import Iterable
 
 from runbook.facts import Found, HostFacts, Missing
 from runbook.facts.files import FileText, PathStatus
-from runbook.remote.engine.step import ProbedState, Step
+from runbook.remote.engine.step import Step
 from runbook.remote.gates.limit import FileMarks, short_hash
 from runbook.secrets import mask
 
 
-def marks_of_step(step: Step, state: str, *, contents: bool = True) -> FileMarks:
+def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) -> FileMarks:
     """Return the marks of the files that a step writes or watches, as far as its facts have them."""
     paths = step.touches | step.activates
-    if not paths or not isinstance(state, ProbedState):
+    if not paths or host is None:
         return {}
     facts = [fact for fact in step.needed_facts if isinstance(fact, FileText | PathStatus) and fact.path in paths]
-    return _marks(state.host, facts, contents)
+    return _marks(host, facts, contents)
 
 
 def read_marks(host: HostFacts, paths: Iterable[str]) -> FileMarks:

@@ -19,7 +19,8 @@ from dataclasses import dataclass
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest, FileText, PathStatus, text_of
 from runbook.facts.host import HostFacts
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
@@ -113,7 +114,7 @@ def signature(host: HostFacts, path: str) -> str:
 
 
 @dataclass(frozen=True)
-class FormerFile(Step):
+class FormerFile(FactStep):
     """A file as it was before a change. One that someone has edited since is reported as kept.
 
     `in_force_at`: a former file that is newer than this moment stays away, because its daemon has never run with it.
@@ -143,8 +144,7 @@ class FormerFile(Step):
     def _part(self, name: str) -> str:
         return f"{self.kept.directory}/{name}"
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         before = (text_of(host, self._part("before")) or "").strip()
         after = (text_of(host, self._part("after")) or "").strip()
         if not before or before == after:  # the change did not begin, or left this file alone

@@ -12,6 +12,7 @@ from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
 from runbook.facts.system import DaemonSupport, Platform, support_for
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.probing import unguarded_roles_of
 from runbook.remote.engine.step import Step
 from runbook.site import HostParameters, Role, Site
 
@@ -91,9 +92,9 @@ class CallGuards:
         self._adding = threading.Lock()
         self.rules: dict[Role, DaemonRules] = {}
 
-    def guarded(self, host: HostParameters, step: Step, state: str) -> Step:
-        """Return `step`, whose probe printed `state`, with the guards that it lacks; otherwise `step` itself."""
-        roles = tuple(step.unguarded_roles(self._site, state))
+    def guarded(self, host: HostParameters, step: Step, facts: HostFacts) -> Step:
+        """Return `step` with the guards that it lacks according to `facts`; otherwise `step` itself."""
+        roles = unguarded_roles_of(step, self._site, facts)
         role = next((role for role in roles if role in host.roles), None)
         if roles == ("mesos_master",) and self._site.having("mesos_master"):
             role = "mesos_master"  # on any host: an extra master can corrupt the replicated log

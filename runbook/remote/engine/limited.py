@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import host_facts
 from runbook.remote.engine.file_marks import read_marks
 from runbook.remote.engine.run import HostRun
-from runbook.remote.engine.step import ANYTHING, Change, Step
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.remote.gates.limit import FileMarks, PlanLimit, ProposedChange, is_part_of_a_change
 from runbook.remote.modes import Status
 

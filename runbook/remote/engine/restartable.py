@@ -6,7 +6,10 @@ from abc import abstractmethod
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from runbook.remote.engine.step import Change, Step
+from runbook.facts import HostFacts
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 
 
 @dataclass(frozen=True)
@@ -34,8 +37,8 @@ class DaemonReading:
         return any(f"{path}/".startswith(prefixes) for path in paths)
 
 
-class Restartable(Step):
-    """A step that may start or restart a daemon. `state` is as for `plan`, and the methods raise FactUnknown."""
+class Restartable(FactStep):
+    """A step that may start or restart a daemon. The methods that read `host` raise FactUnknown."""
 
     @property
     def keeps_running(self) -> bool:
@@ -43,22 +46,22 @@ class Restartable(Step):
         return True
 
     @abstractmethod
-    def read_daemon(self, state: str) -> DaemonReading:
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
         """Return the daemon as it is now."""
 
     @abstractmethod
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Return the change that starts the daemon as the `former` one ran. Its files are back by then.
 
         The change goes to `preconditions` and `script` like any other, with `Change.is_rollback` set.
         """
 
-    def has_returned(self, state: str, former: DaemonReading, failed: str) -> bool:
+    def has_returned(self, host: HostFacts, former: DaemonReading, failed: str) -> bool:
         """Return whether a rollback has nothing left to start. `failed` is the instance that must not stay."""
-        instance = self.read_daemon(state).instance
+        instance = self.read_daemon(host).instance
         return instance == former.instance or instance not in ("", failed)
 
-    def last_log_lines(self, state: str) -> Sequence[str]:
+    def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         """Return what a daemon that did not come back has logged. Its next start may overwrite that."""
         return ()
 

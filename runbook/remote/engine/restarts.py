@@ -9,6 +9,7 @@ from functools import partial
 from runbook._util.wording import first
 from runbook.errors import CheckFailed, HostUnreachable, RecordError, RunbookError, StepFailed
 from runbook.events import Note, emit_note
+from runbook.facts import HostFacts
 from runbook.facts.fact import FactUnknown
 from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
 from runbook.remote.engine.restartable import DaemonReading, Restartable
@@ -132,12 +133,12 @@ class CallRestarts:
         failed, running = [], []
         for restart in restarts:
             daemon = run.daemons[restart.label]
-            state = run.state_of(daemon)
-            instance = daemon.read_daemon(state).instance
+            facts = run.read_for(daemon)
+            instance = daemon.read_daemon(facts).instance
             if self._has_failed(run, restart, instance):
                 failed.append(_as_failed(run, restart, instance))
                 if failed[-1].is_revocable:
-                    report.add_log(run.host, restart.label, _last_words(daemon, state))
+                    report.add_log(run.host, restart.label, _last_words(daemon, facts))
             elif instance == restart.former.instance:  # it was not restarted after all
                 self._close(run, restart)
             elif restart.is_revocable:
@@ -208,10 +209,10 @@ def _unless_exited(run: HostRun, restarts: Sequence[OpenRestart], is_well: Calla
     return outcome
 
 
-def _last_words(daemon: Restartable, state: str) -> list[str]:
+def _last_words(daemon: Restartable, facts: HostFacts) -> list[str]:
     """Return the lines of a log that may show why a daemon failed. After the rollback, no diagnosis finds that."""
     try:
-        lines = notable(daemon.last_log_lines(state))
+        lines = notable(daemon.last_log_lines(facts))
     except FactUnknown as error:
         lines = [f"(unknown: {error.message})"]
     shown = {*relevant(lines, 1), *lines[-_SHOWN_LINES:]}

@@ -16,12 +16,15 @@ from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
 from runbook.errors import CheckFailed, RecordError, RunbookError, StepFailed
 from runbook.events import emit
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.remote.checks import CheckOutcome, Precondition, require, wait_for
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.former_files import FormerFile
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.run import HostRun
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import Targets
 from runbook.remote.engine.undo_log import OpenRestart, UndoLog
 from runbook.remote.engine.waves import Waves
@@ -81,7 +84,7 @@ class RollbackReport:
 
 
 @dataclass(frozen=True)
-class FormerDaemon(Step):
+class FormerDaemon(FactStep):
     """A daemon that runs as the `former` one did, in any instance but the one that has `failed`."""
 
     daemon: Restartable
@@ -99,10 +102,10 @@ class FormerDaemon(Step):
     def probe(self) -> str:
         return self.daemon.probe()
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if self.daemon.has_returned(state, self.former, self.failed):
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if self.daemon.has_returned(host, self.former, self.failed):
             return None
-        return replace(self.daemon.plan_rollback(state, self.former), is_rollback=True)
+        return replace(self.daemon.plan_rollback(host, self.former), is_rollback=True)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.daemon.preconditions(host, change)

@@ -23,13 +23,18 @@ from runbook.facts.host import HostFacts
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.choices import Choices, of_step, record_choice
 from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.guarding import leave_out, unchangeable
 from runbook.remote.engine.prediction import unknown_until
+from runbook.remote.engine.probing import (
+    plan_step,
+    plan_step_ahead,
+)
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
-from runbook.remote.engine.step import ANYTHING, NO_PROBE, Change, ProbedState, Step, host_of, planning_on
+from runbook.remote.engine.step import ANYTHING, NO_PROBE, Step
 from runbook.remote.engine.undo_log import UndoLog, limit_of_rollback
 from runbook.remote.gates.limit import FileMarks
 from runbook.remote.modes import Mode, Status
@@ -48,7 +53,7 @@ NOTHING: frozenset[str] = frozenset()
 class _StepRun:
     """The progress of one step on this host.
 
-    state: the output of the last probe. error: why the probe failed, if it did.
+    reading: the host when the step was last probed; None before. error: why the probe failed, if it did.
     change: what remains to be done. attempted: the change that was sent to the host and may have been made.
     cut_off: whether the output of a script ended before it showed what became of `attempted`.
     output: what the script of the change printed, if it failed.
@@ -58,7 +63,7 @@ class _StepRun:
 
     index: int
     step: Step
-    state: str = ""
+    reading: HostFacts | None = None
     error: StepFailed | None = None
     change: Change | None = None
     attempted: Change | None = None
@@ -67,6 +72,12 @@ class _StepRun:
     result: StepResult | None = None
     notes: list[str] = field(default_factory=list)
     fetching: PendingFacts | None = None
+
+    @property
+    def facts(self) -> HostFacts:
+        """The `reading` of a step that has been probed."""
+        assert self.reading is not None
+        return self.reading
 
     @property
     def pending(self) -> Change | None:
@@ -80,7 +91,8 @@ class _StepRun:
 
     def read(self, frame: Frame, host: HostFacts) -> None:
         """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
-        self.state, self.error = ProbedState(frame.out, host), None
+        self.reading = host.with_probe_output(frame.out)
+        self.error = None
         if frame.status:
             output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
             self.error = StepFailed(f"could not determine the current state: {output}")
@@ -93,8 +105,7 @@ class _StepRun:
         """
         if self.error is not None:
             raise self.error
-        with planning_on(host_of(self.state)):
-            change = self.step.plan(self.state, touched)
+        change = plan_step(self.step, self.facts, touched)
         for upload in change.uploads if change else ():
             artifact_size(upload)
         return change
@@ -103,8 +114,7 @@ class _StepRun:
         """Return what `Step.plan_ahead` returns for the last probed state."""
         if self.error is not None:
             return None
-        with planning_on(host_of(self.state)):
-            return self.step.plan_ahead(self.state, touched)
+        return plan_step_ahead(self.step, self.facts, touched)
 
 
 @dataclass
@@ -114,7 +124,7 @@ class HostRun:
     record: the name of the record, under which the host keeps backups.
     seconds: how long a script or an upload may take without progress.
     deliveries: the outcomes of relays and uploads for the next wave.
-    with_guards: returns a step with the guards that it needs, given the output of its probe.
+    with_guards: returns a step with the guards that it needs, given the facts of the host.
     support: for a call that concerns daemons, returns what the runbook can do for them on the host.
     unsupported: why it cannot change them, once that was found. No step is planned then.
     choices: what a reviewed plan or an earlier attempt has chosen for the steps.
@@ -133,7 +143,7 @@ class HostRun:
     record: str
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
-    with_guards: Callable[[Step, str], Step] | None = field(default=None, kw_only=True)
+    with_guards: Callable[[Step, HostFacts], Step] | None = field(default=None, kw_only=True)
     support: Callable[[HostFacts], DaemonSupport] | None = field(default=None, kw_only=True)
     unsupported: str = field(default="", init=False)
     choices: Choices = field(default_factory=Choices, kw_only=True)
@@ -191,7 +201,7 @@ class HostRun:
 
     def file_marks(self, step: Step) -> FileMarks:
         """Return the marks of the files of one of the steps, at its last probe."""
-        return marks_of_step(step, next(run.state for run in self._runs if run.step is step))
+        return marks_of_step(step, next(run.reading for run in self._runs if run.step is step))
 
     @property
     def daemons(self) -> dict[str, Restartable]:
@@ -220,19 +230,19 @@ class HostRun:
         """Return a new run on this host, whose changes are not rolled back."""
         return HostRun(self.session, steps, self.mode, self.record, self.seconds, as_found=self.as_found)
 
-    def state_of(self, step: Step) -> str:
-        """Probe one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
+    def read_for(self, step: Step) -> HostFacts:
+        """Read the host for one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
         other = self.with_steps([step])
         other._probe()
         (run,) = other._runs
         if run.error is not None:
             raise run.error
-        return run.state
+        return run.facts
 
     def read_daemon(self, label: str) -> DaemonReading:
-        """Read one of the `daemons` now. Raises what `state_of` raises."""
+        """Read one of the `daemons` now. Raises what `read_for` raises."""
         daemon = self.daemons[label]
-        return daemon.read_daemon(self.state_of(daemon))
+        return daemon.read_daemon(self.read_for(daemon))
 
     def run_script(self, script: str) -> None:
         """Run the deferred end of a recorded change. Raises StepFailed, and the errors of a connection."""
@@ -283,7 +293,7 @@ class HostRun:
         """End the run if the daemons of the host cannot be changed: skip it in verify mode, or raise StepFailed."""
         if self.support is None or not self._left:
             return False
-        support = self.support(host_of(self._left[0].state))
+        support = self.support(self._left[0].facts)
         if support.level >= SupportLevel.CHANGE:
             return False
         self.unsupported = support.cause
@@ -297,8 +307,7 @@ class HostRun:
         replaced = False
         for run in self._left:
             try:
-                with planning_on(host_of(run.state)):
-                    step = self.with_guards(run.step, run.state) if self.with_guards else run.step
+                step = self.with_guards(run.step, run.facts) if self.with_guards else run.step
             except FactUnknown as error:  # the step may concern a daemon, so it must not run without guards
                 self._end(Status.FAILED, error, run)
                 break
@@ -413,7 +422,7 @@ class HostRun:
 
     def _scripts(self) -> list[str]:
         """Return the scripts of the wave's changes, in order."""
-        wave = [(run.step, run.pending, run.state) for run in self._left if run in self._wave and run.pending]
+        wave = [(run.step, run.pending, run.facts) for run in self._left if run in self._wave and run.pending]
         if self.undo is None:
             return [step.script(change) for step, change, _ in wave]
         return self.undo.scripts(self.host, self.record, wave, self.was_well)
@@ -534,7 +543,7 @@ class HostRun:
             run.notes.append(NOTICE)
         if self.mode is Mode.PLAN and run.pending:
             earlier = [(other.step, other.pending) for other in self._runs[: run.index] if other.pending]
-            run.notes.append(limit_of_rollback(run.step, run.pending, run.state, earlier))
+            run.notes.append(limit_of_rollback(run.step, run.pending, run.facts, earlier))
         status = Status.WOULD_CHANGE if summary else Status.OK
         if run.change is not None and run.change.kept:
             status = _left_as(run.change)
@@ -607,7 +616,7 @@ class HostRun:
         summary = "; ".join(filter(None, [summary, *run.notes]))
         result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain)
         if self.mode is Mode.PLAN:
-            result = replace(result, files=marks_of_step(run.step, run.state, contents=run.pending is not None))
+            result = replace(result, files=marks_of_step(run.step, run.reading, contents=run.pending is not None))
             result = replace(result, lists_tasks=run.change is not None and run.change.lists_tasks)
         if run.output and run.attempted:
             result = replace(result, output=run.output, attempted=run.attempted.diff)

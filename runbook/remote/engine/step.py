@@ -1,27 +1,18 @@
-"""A step: the desired state of one thing on a host."""
+"""A step: the desired state of one thing on a host. To write one, begin with `fact_step.py`."""
 
 from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from collections.abc import Sequence
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING
 
-from runbook.errors import StepFailed
 from runbook.facts.fact import AnyFact
-from runbook.facts.host import HostFacts
 from runbook.remote.diff import ABSENT, Differences, before_after
-from runbook.remote.gates.request import GateRequest
-from runbook.remote.gates.tasks import TaskListing
-from runbook.remote.ssh.state_directory import Upload
+from runbook.remote.engine.change import Change
 
 if TYPE_CHECKING:
-    import pandas as pd
-
     from runbook.remote.checks import Precondition
     from runbook.site import Role, Site
 
@@ -29,112 +20,16 @@ ANYTHING = "*"
 """The value in `Step.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""
 
 
-@dataclass(frozen=True)
-class Change:
-    """The difference between the current and the desired state, and what the script needs to remove it.
-
-    summary, diff: the difference as people see it.
-    observed: the state that the script must still find when it runs, such as the hash of a file (compare and swap).
-    content: the new content of a file.
-    attributes: the mode, owner and group that the script sets, if they are not those of the step (`as_found`).
-    actions: the names of the actions that the script takes.
-    uploads: the files that the script needs on the host.
-    gate: the approval that the change needs. further_gates: those that it needs besides (`with_gate`).
-    covered_gates: gates that also apply, and that the approval of `gate` includes (`covering`).
-    consequence, evidence: shown by the gate: what the change does beyond the step itself, and a table of the affected
-        containers, tags or tasks.
-    foreseen_consequence: the same consequence in the words of a plan that could not know its details. The gate is asked
-        in these words if the reviewed plan has them.
-    listings: the tasks that either consequence lists by id, so that the gate can name their apps.
-    uncertain: the current state cannot be read yet, so the apply may find nothing to do.
-    lists_tasks: the diff lists tasks that the gate names too. A reviewed plan compares them at that gate alone.
-    kept: the difference is an administrator's choice. It is reported but never removed; no script runs.
-    is_evaluated: False for a `kept` change that only reports why the host cannot be compared. The step is skipped.
-    after_crash: the action `restart` ends no process, only systemd's wait before the next start of a crashed service.
-    irreversible: why a restart that fails after this change cannot be rolled back. A plan shows it.
-    keeps_former: the change replaces a daemon by a new instance, and can keep the former one for a rollback.
-    is_revocable: set by the engine for `Step.script` if it will roll this restart back, should it fail.
-    is_rollback: set by the engine on the change that does so. The files then differ from the parameters.
-    chosen: what the step resolved where its description leaves it open, such as the newest version of a package. It is
-        recorded, and the apply of a plan passes it to `Step.with_choice`.
-    """
-
-    summary: str
-    diff: str = ""
-    observed: str = ""
-    content: bytes | None = field(default=None, repr=False)
-    actions: tuple[str, ...] = ()
-    uploads: tuple[Upload, ...] = ()
-    gate: str | None = None
-    consequence: str = ""
-    kept: bool = False
-    evidence: pd.DataFrame | None = field(default=None, repr=False, compare=False)
-    attributes: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False, kw_only=True)
-    after_crash: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    is_evaluated: bool = field(default=True, repr=False, kw_only=True)
-    lists_tasks: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    further_gates: tuple[str, ...] = field(default=(), kw_only=True)
-    covered_gates: tuple[str, ...] = field(default=(), kw_only=True)
-    irreversible: str = field(default="", repr=False, compare=False, kw_only=True)
-    keeps_former: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    is_revocable: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    is_rollback: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    chosen: str = field(default="", kw_only=True)
-    uncertain: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    foreseen_consequence: str = field(default="", repr=False, kw_only=True)
-    listings: tuple[TaskListing, ...] = field(default=(), repr=False, compare=False, kw_only=True)
-
-    @property
-    def gates(self) -> tuple[str, ...]:
-        """All gates that must be approved, `gate` first."""
-        return tuple(dict.fromkeys(filter(None, (self.gate, *self.further_gates))))
-
-    def with_gate(self, name: str, consequence: str = "") -> Change:
-        """Return the change with one more gate, which needs an approval of its own, and with its `consequence`."""
-        gate, *further = dict.fromkeys((*self.gates, name))
-        foreseen = self.foreseen_consequence and "; ".join(filter(None, [self.foreseen_consequence, consequence]))
-        consequence = "; ".join(filter(None, [self.consequence, consequence]))
-        return replace(
-            self, gate=gate, further_gates=tuple(further), consequence=consequence, foreseen_consequence=foreseen
-        )
-
-    def listing(self, *listings: TaskListing) -> Change:
-        """Return the change with more `listings`."""
-        return replace(self, listings=(*self.listings, *listings))
-
-    def covering(self, *names: str | None) -> Change:
-        """Return the change with gates that apply too, but are not asked: `gate` needs as many approvers as they do.
-
-        If the change has no gate, the first name becomes its gate. None is ignored.
-        """
-        gate = self.gate or next(filter(None, names), None)
-        covered = dict.fromkeys(name for name in (*self.covered_gates, *names) if name and name != gate)
-        return replace(self, gate=gate, covered_gates=tuple(covered))
-
-    def escalated(self, name: str) -> Change:
-        """Return the change behind the gate `name`, which stands for a worse case of its `gate` and covers that."""
-        return replace(self, gate=name).covering(self.gate)
-
-    def requests(self) -> tuple[GateRequest, ...]:
-        """Return the question at each of `gates`."""
-        question = self.consequence or self.summary
-        return tuple(
-            GateRequest(name, question, self.evidence, () if position else self.covered_gates)
-            for position, name in enumerate(self.gates)
-        )
-
-    @property
-    def additions(self) -> list[str]:
-        """The desired side of `diff`. The current side may hold values that never stay the same, such as a pid."""
-        return [line[1:] for line in self.diff.splitlines() if line.startswith("+")]
-
-
 NO_PROBE = ": it plans from facts\n"
 """The probe of a step that needs none."""
 
 
 class Step(ABC):
-    """The desired state of one thing on a host. It learns the current state from facts (`host_of`), or by a `probe`."""
+    """The desired state of one thing on a host: what the engine asks of every step.
+
+    Subclass `FactStep`, which plans from facts. Subclass this class itself if no fact shows the current state: its
+    `probe` prints that state, and `plan` gets the output.
+    """
 
     @property
     def touches(self) -> frozenset[str]:
@@ -172,7 +67,7 @@ class Step(ABC):
 
     @abstractmethod
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        """Return the change from `state` (see `ProbedState`) to the desired state; None if nothing differs.
+        """Return the change from `state`, the output of the probe, to the desired state; None if nothing differs.
 
         `pending` holds the paths that earlier steps of the same call will change. Raises StepFailed if the step must
         not touch what is there, such as a directory in the place of a file.
@@ -215,53 +110,6 @@ class Step(ABC):
         return change.additions
 
 
-class ProbedState(str):
-    """The `state` of a step: the output of its probe, and in `host` the facts of that moment.
-
-    A fact that is not among `Step.needed_facts` is fetched when it is asked for, which costs an execution. After a
-    change, it then also shows the later changes of the same wave.
-    """
-
-    host: HostFacts
-
-    def __new__(cls, output: str, host: HostFacts) -> Self:
-        state = super().__new__(cls, output)
-        state.host = host
-        return state
-
-    def __reduce__(self) -> tuple[type[str], tuple[str]]:
-        return str, (str(self),)  # a copy is plain text: facts may contain secrets, and belong to a connection
-
-
-_planning: ContextVar[HostFacts | None] = ContextVar("planning", default=None)
-
-
-@contextmanager
-def planning_on(host: HostFacts) -> Iterator[None]:
-    """Let `host_of` find the host also for a step that another one plans with a part of its state."""
-    token = _planning.set(host)
-    try:
-        yield
-    finally:
-        _planning.reset(token)
-
-
-def host_of(state: str) -> HostFacts:
-    """Return the facts in the `state` of a step. Raises StepFailed for plain text."""
-    host = state.host if isinstance(state, ProbedState) else _planning.get()
-    if host is None:
-        raise StepFailed("this step plans from the facts of a host, not from text", "give the step to `Hosts.apply`")
-    return host
-
-
-def state_on(host: HostFacts, step: Step) -> ProbedState:
-    """Return the state of a step that has no probe, to plan it without the engine."""
-    if step.probe() != NO_PROBE:
-        raise ValueError(f"'{step.label}' has a probe: give the step to `Hosts.apply`")
-    host.load(step.needed_facts)
-    return ProbedState("", host)
-
-
 class StateStep(Step):
     """A step that compares named values, such as the mode and the owner of a directory.
 
@@ -278,7 +126,10 @@ class StateStep(Step):
         """
 
     def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        differences = {name: pair for name, pair in self.compare(state, pending).items() if pair[0] != pair[1]}
+        return self._change_for(self.compare(state, pending))
+
+    def _change_for(self, compared: Differences) -> Change | None:
+        differences = {name: pair for name, pair in compared.items() if pair[0] != pair[1]}
         return self.change(differences) if differences else None
 
     def change(self, differences: Differences) -> Change:

@@ -14,9 +14,11 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from runbook.events import emit
+from runbook.facts import HostFacts
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.former_files import KeptFile, keeping
 from runbook.remote.engine.restartable import DaemonReading, as_daemon
-from runbook.remote.engine.step import ANYTHING, Change, Step
+from runbook.remote.engine.step import ANYTHING, Step
 
 
 @dataclass(frozen=True)
@@ -104,19 +106,21 @@ class UndoLog:
                 self._hosts = {host: _decoded(entry) for host, entry in self._earlier().items()}
             return self._hosts
 
-    def scripts(self, host: str, record: str, wave: Iterable[tuple[Step, Change, str]], was_well: bool) -> list[str]:
-        """Log the changes of a wave, each with its step and its state. Return scripts for them that keep a way back.
+    def scripts(
+        self, host: str, record: str, wave: Iterable[tuple[Step, Change, HostFacts]], was_well: bool
+    ) -> list[str]:
+        """Log the changes of a wave, each with its step and its facts. Return scripts for them that keep a way back.
 
         Raises FactUnknown and RecordError; the changes must not be made then.
         """
         undo, scripts = self[host], []
-        for step, change, state in wave:
+        for step, change, facts in wave:
             files = tuple(KeptFile.of(path, record, uuid.uuid4().hex[:12]) for path in step.rewrites(change))
             if files:
                 undo = replace(undo, writes=(*undo.writes, UnprovedWrite(files, change.irreversible)))
             is_revocable = False
             if daemon := as_daemon(step):
-                restart = _restart(undo, step.label, daemon.read_daemon(state), change, was_well)
+                restart = _restart(undo, step.label, daemon.read_daemon(facts), change, was_well)
                 if restart is not None:
                     undo, is_revocable = undo.with_restart(restart), restart.is_revocable
             script = step.script(replace(change, is_revocable=is_revocable))
@@ -154,7 +158,7 @@ def _obstacle(restart: Change, of_files: Iterable[str]) -> str:
     return next(filter(None, of_files), "")
 
 
-def limit_of_rollback(step: Step, change: Change, state: str, earlier: Sequence[tuple[Step, Change]]) -> str:
+def limit_of_rollback(step: Step, change: Change, facts: HostFacts, earlier: Sequence[tuple[Step, Change]]) -> str:
     """Return what a plan must add about a change that cannot be rolled back whole; otherwise an empty text.
 
     `earlier` has the changes before it on its host. A first start needs no way back. Raises FactUnknown.
@@ -165,7 +169,7 @@ def limit_of_rollback(step: Step, change: Change, state: str, earlier: Sequence[
     lasting = [other.label for other, _ in earlier if ANYTHING in other.touches]
     if change.uncertain or not (lasting or change.irreversible or any(made.irreversible for _, made in earlier)):
         return ""
-    current = daemon.read_daemon(state)
+    current = daemon.read_daemon(facts)
     if not current.instance:
         return ""
     of_files = (made.irreversible for other, made in earlier if current.reads(other.rewrites(made)))

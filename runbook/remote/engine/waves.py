@@ -14,9 +14,10 @@ from functools import partial
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import CheckFailed, GateRefused
 from runbook.remote.checks import Precondition, require
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.limited import LimitedWaves
 from runbook.remote.engine.run import HostRun
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import Targets
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.cost import STEP_COLUMNS, GateCost

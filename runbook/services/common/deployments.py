@@ -13,7 +13,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
 from runbook.errors import ServiceError
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.presence import Presence, presence_of
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon.protection import Protection

@@ -16,7 +16,8 @@ from runbook.facts import HostFacts
 from runbook.facts.docker import SETTINGS, DaemonHelp
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries
-from runbook.remote.engine.step import ANYTHING, Change, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.costs import with_costs
 from runbook.services.common.daemon.settings import SettingChange
@@ -59,11 +60,10 @@ class DeclaredDockerSettings(JsonMembers):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *QUERY.needed_facts)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        edit = super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        edit = super().plan_on(host, pending)
         if edit is None or edit.content is None or ANYTHING in pending:  # only the installed Docker can be judged
             return edit
-        host = host_of(state)
         current, desired = DaemonSettings.of(host), json.loads(edit.content)
         changed = [key for key in self.declared if current.content.get(key) != desired.get(key)]
         _require_keys(host, [key for key in changed if key in desired])

@@ -18,7 +18,7 @@ from runbook.facts import HostFacts
 from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, LONG_OPTIONS, UNIT, DaemonOption, daemon_options
 from runbook.facts.files import PathStatus
 from runbook.facts.packages import ChangedFiles
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.containers import running_daemons
 from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.flags import ACTIVATE, DROP

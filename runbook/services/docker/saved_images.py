@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from runbook.remote.engine.step import Change, check_name, host_of
+from runbook.facts import HostFacts
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import check_name
 from runbook.site import HostParameters, Site
 from runbook.site.values import with_tag
 from runbook.steps.images import Image, familiar
@@ -17,8 +19,8 @@ class UndeclaredImage(Image):
     def __post_init__(self) -> None:
         check_name(self.tag, "an image")  # `latest` is accepted: an app ran it
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return None if self.exists_on(host_of(state)) else super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        return None if self.exists_on(host) else super().plan_on(host, pending)
 
 
 def undeclared_images(site: Site, host: HostParameters) -> tuple[Image, ...]:

@@ -23,7 +23,8 @@ from runbook.facts.files import FileText, RealPath, text_of
 from runbook.facts.lines import facts
 from runbook.facts.units import Unit
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.secrets import mask_data
 from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
 from runbook.services.common.daemon.flags import ACTIVATE
@@ -233,7 +234,7 @@ def _configured(content: dict[str, Any], root: str) -> dict[str, str]:
 
 
 @dataclass(frozen=True)
-class SettingsInUse(ReportOnlyStep):
+class SettingsInUse(FactStep, ReportOnlyStep):
     """Reports the settings of daemon.json that the running Docker does not use, and a file that it cannot read."""
 
     declared: Mapping[str, Any] = field(default_factory=dict, repr=False)
@@ -246,8 +247,8 @@ class SettingsInUse(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (Unit(UNIT), FileText(SETTINGS))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        settings = DaemonSettings.of(host_of(state), self.declared)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        settings = DaemonSettings.of(host, self.declared)
         if settings.invalid:
             return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)
         settings.require_answer()

@@ -21,8 +21,9 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.remote.hosts import UPLOAD_DEADLINE as UPLOAD_DEADLINE  # released under this name too
 from runbook.remote.hosts import Hosts, Steps
 from runbook.remote.modes import Mode
@@ -81,15 +82,14 @@ class DockerPackage(Package):
     mesos: str = ""
     has_guards: bool = field(default=True, kw_only=True, compare=False, repr=False)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         # The version must be known to be judged, whatever is pending.
-        host = host_of(state)
         name, installed = installed_docker(host, self.name) or (self.name, "")
         if not installed and (report := instead_of_installing(host, self.name, self.version, DOCKER)):
             return report
         if name != self.name and package_manager(host) != "rpm":  # such as docker.io on one host, docker-ce on others
-            return replace(self, name=name).plan(state)
-        if (change := super().plan(state)) is None:
+            return replace(self, name=name).plan_on(host, frozenset())
+        if (change := super().plan_on(host, frozenset())) is None:
             return None
         if name != self.name and self.version is None:
             hint = f"set docker.package to {name}; or set docker.version, to replace it"
@@ -147,15 +147,15 @@ class DockerPackage(Package):
 class DockerUnit(PackagedDaemon):
     """The base of the steps that restart Docker. Its rollback asks again if it would end a container that is new."""
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        daemon = super().read_daemon(state)
-        containers = Workload.of(host_of(state)).containers if daemon.instance else ()
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        daemon = super().read_daemon(host)
+        containers = Workload.of(host).containers if daemon.instance else ()
         return replace(daemon, settings=(*daemon.settings, SETTINGS), details={"containers": "\n".join(containers)})
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
-        if not self.read_daemon(state).instance:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
+        if not self.read_daemon(host).instance:
             return Change("start", actions=("restart",), after_crash=True)
-        change, workload = Change("restart", actions=("restart",)), Workload.of(host_of(state))
+        change, workload = Change("restart", actions=("restart",)), Workload.of(host)
         is_approved = workload.containers and set(workload.containers) <= set(former.details["containers"].split("\n"))
         if workload.at_stake and not is_approved:
             change = change.with_gate(RESTART, f"the rollback restarts Docker, which ends {workload}")
@@ -193,9 +193,8 @@ class DockerService(DockerUnit):
             return due
         return due | {"process, options": (options[0], f"{options[1]} (its unit)")}
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
-        change, docker = super().plan(state, pending), DockerRestart.of(host, self.declared)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change, docker = super().plan_on(host, pending), DockerRestart.of(host, self.declared)
         if self.running:
             docker.launch.require_known()
         if change is None:

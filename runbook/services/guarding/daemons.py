@@ -12,7 +12,8 @@ from pathlib import Path
 
 from runbook.errors import RunbookError
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.containers import BY_HAND
 from runbook.services.common.http.client import Timeouts

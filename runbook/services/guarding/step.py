@@ -10,8 +10,10 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.packages import InstalledPackage
 from runbook.remote.checks import Precondition
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import plan_alone, plan_step
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
-from runbook.remote.engine.step import ANYTHING, Change, Step, host_of, state_on
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.steps import ConfiguredDaemon
 from runbook.services.versions.routes import UPGRADE
@@ -74,9 +76,8 @@ class JudgedStep(Restartable):
     def probe(self) -> str:
         return self.step.probe()
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
-        change, self._judged = self.step.plan(state, pending), None
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change, self._judged = plan_step(self.step, host, pending), None
         if change is None or change.kept or (change.actions and _HARMLESS.issuperset(change.actions)):
             return change
         if self.refusal:
@@ -85,7 +86,7 @@ class JudgedStep(Restartable):
             if not _is_installed(self.step, host):
                 return change
             change = change.with_gate(UPGRADE, change.summary)
-        judged = self.judge.plan(state_on(host, self.judge), pending | {_REQUEST})
+        judged = plan_alone(self.judge, host, pending | {_REQUEST})
         if judged is None or judged.kept or (interrupts(change) and not interrupts(judged)):
             raise StepFailed(
                 f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
@@ -93,19 +94,19 @@ class JudgedStep(Restartable):
             )
         self._judged = judged
         if judged.chosen != change.chosen and judged.chosen:  # the step must install the version that was judged
-            change = self.step.with_choice(judged.chosen).plan(state, pending) or change
+            change = plan_step(self.step.with_choice(judged.chosen), host, pending) or change
         change = replace(change, irreversible=change.irreversible or judged.irreversible)
         return _with_gates_of(judged, change)
 
-    def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
+    def plan_ahead_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         # A setting that is left behind by a refusal would take effect at the daemon's next crash.
         if ANYTHING in pending or pending.isdisjoint(self.activates):
             return None
         try:
-            self.step.plan(state, pending)
+            plan_step(self.step, host, pending)
         except StepFailed:  # the pending change may remove the cause, such as a missing unit; if not, `plan` reports it
             return None
-        return self.plan(state, pending)
+        return self.plan_on(host, pending)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         of_daemon = self.judge.preconditions(host, self._judged) if self._judged else ()
@@ -126,24 +127,24 @@ class JudgedStep(Restartable):
         assert isinstance(self.step, Restartable)
         return self.step
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        own, judge = self._daemon.read_daemon(state), as_daemon(self.judge)
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        own, judge = self._daemon.read_daemon(host), as_daemon(self.judge)
         if judge is None:
             return own
-        judged = judge.read_daemon(state)
+        judged = judge.read_daemon(host)
         details = {f"{_OF_JUDGE}{name}": value for name, value in judged.details.items()} | own.details
         return replace(judged, instance=own.instance, settings=(*own.settings, *judged.settings), details=details)
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         judge = as_daemon(self.judge)
         if judge is None:
             raise StepFailed(f"the guards of '{self.label}' are unknown", "plan the daemon's chapter")
         details = {name.removeprefix(_OF_JUDGE): text for name, text in former.details.items() if _OF_JUDGE in name}
-        self._judged = replace(judge.plan_rollback(state, replace(former, details=details)), is_rollback=True)
-        return _with_gates_of(self._judged, self._daemon.plan_rollback(state, former))
+        self._judged = replace(judge.plan_rollback(host, replace(former, details=details)), is_rollback=True)
+        return _with_gates_of(self._judged, self._daemon.plan_rollback(host, former))
 
-    def last_log_lines(self, state: str) -> Sequence[str]:
-        return self._daemon.last_log_lines(state)
+    def last_log_lines(self, host: HostFacts) -> Sequence[str]:
+        return self._daemon.last_log_lines(host)
 
     def script(self, change: Change) -> str:
         return (self.prelude if self._judged else "") + self.step.script(change)

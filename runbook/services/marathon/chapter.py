@@ -20,7 +20,8 @@ from runbook.facts import Found, Missing
 from runbook.facts.packages import InstalledPackage
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status

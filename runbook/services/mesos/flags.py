@@ -13,10 +13,12 @@ from functools import partial
 
 from runbook._util.hashing import sha256
 from runbook.errors import UnexpectedAnswer
+from runbook.facts import HostFacts
 from runbook.facts.daemons import DAEMON_PROCESSES
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.secrets import mask_arguments
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.addresses import ip_of
@@ -271,7 +273,7 @@ def flag_differences(
 
 
 @dataclass(frozen=True)
-class ListFlag(Step):
+class ListFlag(FactStep):
     """A slave's flag `attributes` or `resources`: the file `path`, or a directory if an administrator made one.
 
     `value`: the entries, separated by `;`; None if the flag must not be set. In a directory, each entry is a file, and
@@ -294,7 +296,7 @@ class ListFlag(Step):
         return f"file {self.path}"
 
     @property
-    def _file(self) -> Step:
+    def _file(self) -> FactStep:
         return Absent(self.path) if self.value is None else File(self.path, f"{self.value}\n")
 
     @property
@@ -307,11 +309,10 @@ class ListFlag(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (FileText(self.path), *self._file.needed_facts)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         present = host.value(FileText(self.path))
         if present is None or present.kind != "directory":
-            return self._file.plan(state, pending)
+            return self._file.plan_on(host, pending)
         entries = [file for file in host.need(FileTree(self.path)) if file.path == f"{self.path}/{file.name}"]
         files = [file for file in entries if file.kind == "file" and file.size and not file.name.startswith(".")]
         current = {file.name: file.data for file in files}

@@ -18,7 +18,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.facts import HostFacts
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
@@ -111,10 +113,10 @@ def without_slave(host: HostParameters) -> tuple[Step, ...]:
 class StopSlave(Service):
     """A slave that is stopped for good. Its gate names the executors that run on the host, and their data."""
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change is None or "stop" not in change.actions:
             return change
-        workload = MesosWorkload.read(host_of(state))
+        workload = MesosWorkload.read(host)
         lost = ", ".join(workload.running()) or "none runs"
         return replace(change, consequence=f"{change.consequence}: {lost}").listing(*workload.listings())

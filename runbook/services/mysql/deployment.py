@@ -9,7 +9,7 @@ import pandas as pd
 
 from runbook.facts.files import PathStatus
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition

@@ -29,10 +29,13 @@ from dataclasses import dataclass, field
 
 from runbook._util.wording import plural
 from runbook.errors import ParameterError, ServiceError
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, PathStatus
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.marathon.apps.fit import registered_hostname
@@ -99,11 +102,11 @@ class DataDirectory(Directory):
     """The data directory, created for root only. An existing one keeps its owner and mode: the image's entrypoint has
     given it to the user that runs the server."""
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = host_of(state).value(PathStatus(self.path))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        present = host.value(PathStatus(self.path))
         if present is not None and present.kind == "directory":
             return None
-        return super().plan(state, pending)
+        return super().plan_on(host, pending)
 
 
 @dataclass(frozen=True)
@@ -158,7 +161,7 @@ def _password_steps(site: Site, required: Sequence[Precondition]) -> tuple[Step,
 
 
 @dataclass(frozen=True)
-class RetiredSecrets(Step):
+class RetiredSecrets(FactStep):
     """Remove a file with secrets that is no longer used, and its backups on the host.
 
     With `site`, it is kept while MySQL's app in Marathon names it: that app could not start another task.
@@ -184,8 +187,7 @@ class RetiredSecrets(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path), DirectoryEntries(state_path("backup")))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         backups = [record.path + self.path for record in host.value(DirectoryEntries(state_path("backup"))) or ()]
         present = [file.path for file in host.existing(map(PathStatus, [self.path, *backups])) if file.kind == "file"]
         if not present:

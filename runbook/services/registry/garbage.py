@@ -29,7 +29,9 @@ from runbook._util.wording import first, plural, size
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.remote.checks import CheckOutcome, check
-from runbook.remote.engine.step import Change, Step, state_on
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import plan_alone
+from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
@@ -419,11 +421,11 @@ def require_desired_container(registry_host: Hosts) -> list[str]:
     step = replace(container(registry_host.site), allowed=())
     foreign: list[str] = []
     for member in registry_host:
-        host, state = member.name, state_on(registry_host.reading(member.name), step)
-        container(registry_host.site, read_only=True).plan(state)  # refuses what a replacement would lose
-        if (change := step.plan(state)) and not change.kept:
+        host = registry_host.reading(member.name)
+        plan_alone(container(registry_host.site, read_only=True), host)  # refuses what a replacement would lose
+        if (change := plan_alone(step, host)) and not change.kept:
             raise StepFailed(
-                f"{host}: {step.label} differs from the parameters:\n{change.diff.rstrip()}",
+                f"{member.name}: {step.label} differs from the parameters:\n{change.diff.rstrip()}",
                 "run section 7.3 first: it shows the consequences and asks for approval",
             )
         foreign += re.findall(r"(?m)^-(.+?): ", change.diff if change else "")

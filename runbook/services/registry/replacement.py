@@ -15,7 +15,7 @@ from runbook.facts.container_files import EditedPaths, RegistryFiles
 from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.files import PathStatus, RealPath
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
 from runbook.remote.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
@@ -103,20 +103,19 @@ class RegistryContainer(ServiceContainer):
     def _data_dir(self) -> str:
         return next((host for host, inside in self.volumes.items() if inside == STORAGE), "")
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Raises StepFailed if a replacement would lose images or settings, or if its image is not supported."""
-        host = host_of(state)
         inspected = None
         if isinstance(host[DockerInfo()], Found):
             self._refuse_second_registry(host)
             inspected = self._existing(host)
         notes = registry_notes(inspected["Config"]["Image"] if inspected else "", self.image)
         if inspected is None:
-            change = super().plan(state, pending)
+            change = super().plan_on(host, pending)
         else:
             settings = RegistrySettings.of(host, inspected)
             step = self.fitted(inspected, settings, host)
-            change = Container.plan(step, state, pending)
+            change = Container.plan_on(step, host, pending)
             if change is not None and "replace" in change.actions:
                 self._require_settings(inspected, settings, host)
                 change = self._with_images(change, settings, host)

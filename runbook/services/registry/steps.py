@@ -30,8 +30,9 @@ from runbook.facts.docker import DockerInfo
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, PathStatus
 from runbook.remote.diff import before_after
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.remote.modes import Mode
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import Secret
@@ -174,8 +175,8 @@ class Htpasswd(EditedFile):
     def label(self) -> str:
         return f"user {self.user} in {self.path}"
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        present = self.present(host_of(state))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        present = self.present(host)
         if present is not None and present.size > CONTENT_CAP:
             raise StepFailed(f"{self.path} is larger than {CONTENT_CAP} bytes", "check the file; nothing was changed")
         content = present.data if present else b""
@@ -244,8 +245,7 @@ class RestartIfFilesNewer(Restartable):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (DockerInfo(), InspectedContainer(self.container), *file_times(self.paths))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         later = once_docker_answers("restart if its files are newer", host, "")
         if later and later.uncertain:
             return later
@@ -264,13 +264,13 @@ class RestartIfFilesNewer(Restartable):
             consequence=f"{self.container} is restarted: running pushes and pulls fail and can be repeated{kept}",
         )
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        container = named_container(host_of(state), self.container)
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        container = named_container(host, self.container)
         status = container.inspected["State"] if container else {}
         is_up = status.get("Running") and not status.get("Restarting")
         return DaemonReading(status["StartedAt"] if is_up else "", self.paths)
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         return Change("restart")
 
     def script(self, change: Change) -> str:
@@ -396,22 +396,21 @@ class DockerWithTrust(docker_steps.DockerUnit):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *docker_restart.QUERY.needed_facts)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if conflict := self._conflict():
             raise StepFailed(*conflict)
-        host = host_of(state)
         is_configured_later = not pending.isdisjoint(self.restart_if_newer)
-        if not is_configured_later and PackagedDaemon.plan(self, state, pending) is None:
+        if not is_configured_later and PackagedDaemon.plan_on(self, host, pending) is None:
             return None
         docker = docker_restart.DockerRestart.of(host)
         workload = Workload.of(host).ended(docker.next_restores)
         foreseen = _stopping(self.tasks.describe(workload)) if self.tasks else ""
         if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
-            return self._after_first_start(state, pending).with_gate(docker_steps.RESTART, foreseen)
+            return self._after_first_start(host, pending).with_gate(docker_steps.RESTART, foreseen)
         step = self._gated_for(workload)
         if self.tasks and self.foresees and (self.tasks.are_due or ANYTHING in pending):  # an upgrade replaces tasks
             step = replace(self, gate=docker_steps.RESTART, consequence=foreseen)
-        change = PackagedDaemon.plan(step, state, pending)
+        change = PackagedDaemon.plan_on(step, host, pending)
         is_up = self.unit_on(host).sub != "auto-restart"  # between two crashes there is no process to signal
         if change is None or "restart" not in change.actions:
             return change
@@ -425,10 +424,12 @@ class DockerWithTrust(docker_steps.DockerUnit):
             return docker.guarded(change, self._is_own)
         return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
 
-    def _after_first_start(self, state: str, pending: frozenset[str]) -> Change:
+    def _after_first_start(self, host: HostFacts, pending: frozenset[str]) -> Change:
         """Return the change of a Docker that does not run yet. Only the running one shows whether it can reload."""
         restart = "restart, unless Docker can reload its settings"
-        start = None if ANYTHING in pending else PackagedDaemon.plan(self, state, pending)  # a package brings the unit
+        start = None
+        if ANYTHING not in pending:  # otherwise a package still has to bring the unit
+            start = PackagedDaemon.plan_on(self, host, pending)
         if start is None:
             return Change(restart, before_after({"configuration": ("that of its first start", "current")}))
         return replace(start, summary=f"{start.summary}; or, once chapter 5 has started it, {restart}")

@@ -12,7 +12,7 @@ import pandas as pd
 from runbook._util.wording import first
 from runbook.errors import StepFailed
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.registry.client import Registry
 from runbook.services.registry.names import image_reference

@@ -20,7 +20,9 @@ from dataclasses import dataclass
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, matching_files, text_of
-from runbook.remote.engine.step import Change, check_path, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import check_path
 from runbook.steps.units import ReportOnlyStep
 
 MAIN = "/etc/rsyslog.conf"
@@ -241,7 +243,7 @@ def _selected(selector: str) -> bool:
 
 
 @dataclass(frozen=True)
-class RuleOrder(ReportOnlyStep):
+class RuleOrder(FactStep, ReportOnlyStep):
     """rsyslog includes the file `config`, and no earlier rule discards the lines of `programs`.
 
     The step only reports differences; it changes nothing.
@@ -265,8 +267,7 @@ class RuleOrder(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (FileText(MAIN),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         main = text_of(host, MAIN)
         if main is None:
             return None  # rsyslog is not installed, which the step for its service reports

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from runbook.remote.checks import CheckOutcome, Precondition, check, unmet
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.versions import version_numbers

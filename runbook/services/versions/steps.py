@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook.facts import HostFacts
 from runbook.facts.packages import installed_version
 from runbook.remote.checks import Precondition
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.steps import package_mark
 from runbook.services.versions.inventory import has_cgroup_v2
@@ -78,10 +79,9 @@ class MesosPackage(Package):
     def touches(self) -> frozenset[str]:
         return super().touches | {package_mark(self.name)}
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if (change := super().plan(state, pending)) is None or change.kept:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if (change := super().plan_on(host, pending)) is None or change.kept:
             return change
-        host = host_of(state)
         hop = Hop(Component.MESOS, installed_version(host, self.name), self.version or "")
         require_hop(hop.component, hop.current, hop.desired)
         if hop.current:
@@ -110,19 +110,15 @@ class MarathonPackage(Rpm):
     def touches(self) -> frozenset[str]:
         return super().touches | {package_mark(self.package)}
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if (change := super().plan(state, pending)) is None or change.kept:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if (change := super().plan_on(host, pending)) is None or change.kept:
             return change
         if self.sha256 == UNKNOWN_SHA256:  # only `verify` gets here: the chapter refuses the other modes
             summary = f"install {self.package} {self.version}, once its RPM file is provided"
             change = replace(change, summary=summary, uploads=())
-        hop = Hop(Component.MARATHON, installed_version(host_of(state), self.package), self.version)
+        hop = Hop(Component.MARATHON, installed_version(host, self.package), self.version)
         require_hop(hop.component, hop.current, hop.desired)
-        refuse(
-            conflict(
-                hop.component, hop.desired, {Component.MESOS: self.order.site.on(host_of(state).name).mesos.version}
-            )
-        )
+        refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.on(host.name).mesos.version}))
         return gated(change, hop, "the instances restart one at a time, the leader last") if hop.current else change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:

@@ -13,10 +13,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import PathStatus
 from runbook.facts.units import NO_UNIT, Enablement, Unit
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 from runbook.remote.ssh.shell import quote
 from runbook.services.zookeeper.config import PROCESS, pid_file
 from runbook.services.zookeeper.member import HostMember, boot_starters
@@ -80,14 +83,13 @@ class MemberUnit(EditedFile):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *HostMember.needed_facts(self.site), _PACKAGED)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         member = HostMember(self.site, host)
         starters = [*boot_starters(host), member.unit, *(file.path for file in host.existing([_PACKAGED]))]
         own = ("", UNIT, f"/etc/systemd/system/multi-user.target.wants/{UNIT}")
         if others := [starter for starter in starters if starter not in own]:
             raise StepFailed(f"{others[0]} already starts ZooKeeper", _OTHER_WAY)
-        return super(MemberUnit, replace(self, user=member.user)).plan(state, pending)
+        return super(MemberUnit, replace(self, user=member.user)).plan_on(host, pending)
 
     def _edited(self, before: bytes) -> bytes:
         if before and not before.startswith(OWN_UNIT.encode()):
@@ -106,7 +108,7 @@ class MemberUnit(EditedFile):
 
 
 @dataclass(frozen=True)
-class _StartAtBoot(Step):
+class _StartAtBoot(FactStep):
     """Whether systemd starts the unit at boot. Unlike `Service`, it neither starts nor stops the member."""
 
     enabled: bool
@@ -127,8 +129,7 @@ class _StartAtBoot(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (Unit(UNIT),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         unit = host.value(Unit(UNIT)) or NO_UNIT
         # `systemctl show` may keep an enablement whose link was removed by hand.
         is_enabled = unit.load != NO_UNIT.load and host.need(Enablement(UNIT)) == "enabled"

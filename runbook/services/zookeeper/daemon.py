@@ -13,8 +13,8 @@ from runbook.facts.files import FileText, PathStatus
 from runbook.facts.logs import LogEnd
 from runbook.facts.processes import ProcessDetails
 from runbook.remote.diff import Differences, before_after
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.step import Change, host_of
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
 from runbook.services.common.daemon.costs import with_costs
@@ -50,11 +50,11 @@ class MemberService(CommandService):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *([FileText(self.zoo_cfg)] if self.zoo_cfg else ()))
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         step = self
-        if self.zoo_cfg and self.zoo_cfg not in pending and self._was_reconfigured(host_of(state)):
+        if self.zoo_cfg and self.zoo_cfg not in pending and self._was_reconfigured(host):
             step = replace(self, restart_if_newer=tuple(path for path in self.restart_if_newer if path != self.zoo_cfg))
-        return super(MemberService, step).compare(state, pending)
+        return super(MemberService, step).compare_on(host, pending)
 
     def _was_reconfigured(self, host: HostFacts) -> bool:
         dynamic = ConfigFiles(host, self.zoo_cfg, self.pid_file).dynamic_path
@@ -63,11 +63,11 @@ class MemberService(CommandService):
         times = [file.modified for file in host.existing(map(PathStatus, (self.zoo_cfg, dynamic)))]
         return len(times) == 2 and abs(times[0] - times[1]) < WRITTEN_TOGETHER
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, running = super().plan(state, pending), self.running_settings
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change, running = super().plan_on(host, pending), self.running_settings
         if change is not None or running is None or not running.differences:
             return change
-        process = self.process_on(host_of(state))
+        process = self.process_on(host)
         if process is None or str(process.pid) != running.pid:
             return None
         summary = f"restart, because it runs with other settings than its files: {', '.join(running.differences)}"
@@ -133,8 +133,8 @@ class ManagedMember(MemberService):
     def process_on(self, host: HostFacts) -> ProcessDetails | None:
         return HostMember(self.site, host).process
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        member = HostMember(self.site, host_of(state))
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        member = HostMember(self.site, host)
         if member.process is None and member.candidates:
             pid = member.candidates[-1].pid
             raise StepFailed(
@@ -146,7 +146,7 @@ class ManagedMember(MemberService):
             raise StepFailed("the step ignores the overrides of this host", "build it from `site.on(host)`")
         if member.process is None and (found := daemon_containers(self.site, member.host, ["zookeeper"])):
             raise StepFailed(f"{found['zookeeper']}: the runbook neither stops it nor starts a second one", BY_HAND)
-        differences = dict(super().compare(state, pending))
+        differences = dict(super().compare_on(host, pending))
         if self.running and member.process and self._needs_own_unit(member, pending):
             differences["started by"] = (member.unit or "zkServer.sh", UNIT)
         return differences
@@ -154,11 +154,11 @@ class ManagedMember(MemberService):
     def _needs_own_unit(self, member: HostMember, pending: frozenset[str]) -> bool:
         return self.site.zookeeper.start_at_boot and (UNIT_FILE in pending or member.has_own_unit)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change is None or not starts(change):
             return change
-        files = MemberFiles.read(self.site, host_of(state))
+        files = MemberFiles.read(self.site, host)
         if obstacle := files.obstacle() or self._obstacle_of_unit(files.member, pending):
             raise StepFailed(*obstacle)
         if files.user != "root":
@@ -218,18 +218,17 @@ class ManagedMember(MemberService):
             return message, "correct zookeeper.user, or User= in that unit"
         return None
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        daemon = super().read_daemon(state)
-        unit = HostMember(self.site, host_of(state)).unit or ""
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        daemon = super().read_daemon(host)
+        unit = HostMember(self.site, host).unit or ""
         return replace(daemon, shared=(ZK_FILE,), details=daemon.details | {"unit": unit})
 
-    def plan_rollback(self, state: str, former: DaemonReading) -> Change:
+    def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Raises StepFailed if the former zoo.cfg has someone's edit that would hide the member's data."""
-        moved = replace(self, running_settings=None)._moved_data(HostMember(self.site, host_of(state)))
-        return with_costs(super().plan_rollback(state, former), "zookeeper", moved)
+        moved = replace(self, running_settings=None)._moved_data(HostMember(self.site, host))
+        return with_costs(super().plan_rollback(host, former), "zookeeper", moved)
 
-    def last_log_lines(self, state: str) -> Sequence[str]:
-        host = host_of(state)
+    def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         log = newest_log(host, self.site.zookeeper.log_dir)
         return host.need(LogEnd(log.path)).lines if log else ()
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.configured import connected
 from runbook.services.common.deployments import before_interruption, none_runs

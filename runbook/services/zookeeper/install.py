@@ -15,7 +15,9 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import DirectoryEntries, FileDigest, FileText, PathStatus, text_of
 from runbook.facts.users import UserName
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import ANYTHING, Step
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
@@ -74,7 +76,7 @@ mv -T "$stage" "$home"
 
 
 @dataclass(frozen=True)
-class Installation(Step):
+class Installation(FactStep):
     """ZooKeeper from the archive `zookeeper.artifact` in `zookeeper.home`, with its directories and first settings.
 
     It never replaces an installation, and never installs beside existing data: another version may convert them.
@@ -103,8 +105,8 @@ class Installation(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (self._marker,)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host, upload = host_of(state), self._upload
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        upload = self._upload
         installed = (text_of(host, self._marker.path) or "").strip()
         if installed == upload.sha256:
             return None
@@ -171,14 +173,14 @@ class SavedInstallation(Installation):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (self._script,)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        script = host_of(state).value(self._script)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        script = host.value(self._script)
         if script is not None and script.kind == "file":
             return None
         if defect := zookeeper_archive.defect(self._upload.local):  # without a jar, its version cannot be judged
             hint = f"add Apache's archive under `artifacts` as `{self.site.zookeeper.artifact}`"
             raise StepFailed(f"{self._upload.local} {defect}", hint)
-        return super().plan(state, pending)
+        return super().plan_on(host, pending)
 
 
 def is_declared(site: Site) -> bool:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from runbook.errors import AppLocked, EndpointUnreachable, NotFound, RunbookError, TunnelFailed
 from runbook.events import Note, emit_note
 from runbook.remote.checks import CheckOutcome, CheckResult, check, wait_for
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.services.marathon import groups

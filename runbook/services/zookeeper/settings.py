@@ -15,7 +15,7 @@ from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.costs import with_costs, with_possible_costs
 from runbook.services.common.daemon.loaded_file import loaded_file
 from runbook.services.common.daemon.settings import Setting, SettingChange

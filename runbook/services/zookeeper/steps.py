@@ -12,7 +12,8 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import PathStatus
 from runbook.remote.diff import Differences
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.machines import MachineReport
@@ -66,13 +67,13 @@ class MyId(File):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, self._directory)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host, step = host_of(state), self
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        step = self
         file = host.value(self._file)
         if file is None and self.is_optional and host.as_found.accepts(self.label, "absent"):
             return None
         if file is None or file.kind != "file":
-            return super().plan(state, pending)
+            return super().plan_on(host, pending)
         desired = self._bytes.strip()
         if file.is_link and file.data.partition(b"\n")[0] == desired:
             return None
@@ -80,7 +81,7 @@ class MyId(File):
             step = replace(step, content=desired)
         if file.owner != "root" and file.owner == host.need(self._directory).owner:
             step = replace(step, owner=str(file.uid), group=str(file.gid))
-        change = super(MyId, step).plan(state, pending)
+        change = super(MyId, step).plan_on(host, pending)
         if change is not None and (file.content or b"").strip() != desired:
             return replace(change, irreversible="the member's id changes")
         return change
@@ -135,8 +136,7 @@ class Settings(EditedFile):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, *(self.admin_server.needed_facts if self.admin_server else ()))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         present, files = host.value(self._file), ConfigFiles(host, self.path, self.pid_file)
         if present is not None and present.kind != "file":
             self.present(host)  # raises
@@ -154,13 +154,13 @@ class Settings(EditedFile):
         elif config.groups:
             self._check_groups(config)
         step = step._without_found(host, present.data if present else b"", config)
-        edit = step._edit(state, pending, config)
+        edit = step._edit(host, pending, config)
         if self.declared is None:
             return edit
         edit = self.declared.judged(edit, config, host)
         if self.defers and HostMember(self.declared.site, host).process is not None:
             own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
-            return replace(step, values=own, declared=None)._edit(state, pending, config)
+            return replace(step, values=own, declared=None)._edit(host, pending, config)
         return edit
 
     def _without_found(self, host: HostFacts, content: bytes, config: ZooCfg) -> Settings:
@@ -190,9 +190,9 @@ class Settings(EditedFile):
                     right.add(key)
         return right
 
-    def _edit(self, state: str, pending: frozenset[str], config: ZooCfg) -> Change | None:
+    def _edit(self, host: HostFacts, pending: frozenset[str], config: ZooCfg) -> Change | None:
         """Plan the edit of the file. Going back to another list of members could split the ensemble."""
-        edit = super().plan(state, pending)
+        edit = super().plan_on(host, pending)
         if edit is not None and edit.content is not None and ZooCfg.parse(edit.content).servers != config.servers:
             return replace(edit, irreversible="the list of members changes")
         return edit
@@ -326,9 +326,9 @@ class MemberPaths(SafePaths):
         member = HostMember(self.site, host)
         return (*self.owners, member.user, member.last_user)
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        user, data_dir = HostMember(self.site, host_of(state)).user, self.site.zookeeper.data_dir
-        differences = dict(super().compare(state, pending))
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        user, data_dir = HostMember(self.site, host).user, self.site.zookeeper.data_dir
+        differences = dict(super().compare_on(host, pending))
         mode, owner = (differences.get(f"{attribute} of {data_dir}") for attribute in ("mode", "owner"))
         if user != "root" and mode and owner and (mode[0] != mode[1] or owner[0] != owner[1]):
             differences[f"owner of {data_dir}"] = (owner[0], user)

@@ -15,8 +15,10 @@ from pathlib import Path
 from runbook.facts import HostFacts
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import script_of
-from runbook.remote.engine.step import Change, ProbedState, Step
+from runbook.remote.engine.probing import ProbedState
+from runbook.remote.engine.step import Step
 from runbook.remote.ssh.shell import Frame, Piece, TranscriptReader, compose, new_marker
 from runbook.remote.ssh.state_directory import state_path
 from runbook.steps import Lines

@@ -47,11 +47,12 @@ from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
 from runbook.operations.move_registry.steps import retired_container
 from runbook.remote import serving
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import script_of
 from runbook.remote.engine.former_files import FormerFile, KeptFile, keeping
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.rollback import FormerDaemon
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.probes import timed

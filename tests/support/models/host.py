@@ -42,7 +42,9 @@ from runbook.facts.system import Clock, ClockReading, HostPlatform, Platform, Re
 from runbook.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit, UnitState
 from runbook.facts.users import DeniedPaths, UserName
 from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.step import Change, ProbedState, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import ProbedState, plan_step
+from runbook.remote.engine.step import Step
 
 CLOCK = ClockReading(now=1_000_000.0, uptime=1_000.0)
 """The host started at 999,000. Its files are older, unless a test dates them."""
@@ -129,7 +131,7 @@ class ModelHost:
 
     def plan(self, step: Step, *pending: str) -> Change | None:
         """Return what a step would change."""
-        return step.plan(self.state(), frozenset(pending))
+        return plan_step(step, self.facts(), frozenset(pending))
 
     def answer(self, fact: AnyFact) -> FactAnswer[Any]:
         """Return the answer to a fact. Raises NotImplementedError for one that must be `given`."""

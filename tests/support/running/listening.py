@@ -20,7 +20,8 @@ import requests
 
 from rehearsal.waiting import until
 from tests.support.doubles.http_server import Loopback, answer
-from tests.support.running.console_server import ROOT, site
+from tests.support.paths import CHECKOUT
+from tests.support.running.console_server import site
 from tests.support.running.fleet_commands import PATIENCE, RUNBOOK, Command, tls_options
 from tests.support.samples.fleet_sites import working_directory
 
@@ -89,7 +90,7 @@ def observe(words: list[str], stack: ExitStack) -> dict[str, object]:
         ping = answer(200, {"repositories": []}, **{"Docker-Distribution-Api-Version": "registry/2.0"})
         registry = stack.enter_context(Loopback(lambda request: [ping]))
         Path("site.yml").write_text(site(registry.port))
-        Path("notebooks").symlink_to(ROOT / "notebooks")
+        Path("notebooks").symlink_to(CHECKOUT / "notebooks")
         Path("outputs").mkdir()
         options = ["site.yml"]
     elif words[:2] == ["fleet", "worker"]:

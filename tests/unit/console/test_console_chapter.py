@@ -18,7 +18,7 @@ from runbook.pages.console import RegistryConsole
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun
 from runbook.records import journal, record, verification
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.rollout.locks.lock import Holder, SiteLock
 from runbook.services.registry import Registry

@@ -12,7 +12,9 @@ from runbook.errors import ApplyFailed
 from runbook.facts import Unknown
 from runbook.facts.files import FileText
 from runbook.facts.units import Unit
-from runbook.remote.engine.step import Change, ProbedState, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import ProbedState, host_of
+from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode, Status
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Service

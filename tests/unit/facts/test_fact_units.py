@@ -13,7 +13,8 @@ from runbook.facts import Found, Missing, Unknown
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.facts.units import Enablement, ManagerEnvironment, SystemdVersion, Unit
-from runbook.remote.engine.step import Change, state_on
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import state_on
 from runbook.steps import Service, services
 from tests.support.hosts.local import LocalHost
 from tests.support.models.given_facts import of_centos7, printing, unit_shown

@@ -11,7 +11,7 @@ import pandas as pd
 
 from runbook import chapter, events
 from runbook.chapter import section
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.steps import api
 
 

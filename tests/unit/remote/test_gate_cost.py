@@ -8,7 +8,7 @@ import pytest
 from runbook.errors import GateRefused
 from runbook.events import subscribe
 from runbook.records.expected_gates import is_outage
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.waves import _gated, _request
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.cost import GateCost

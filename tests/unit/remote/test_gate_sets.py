@@ -11,7 +11,7 @@ import pytest
 
 from runbook import events
 from runbook.errors import GateRefused
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.request import GateRequest

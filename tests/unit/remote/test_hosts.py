@@ -21,8 +21,9 @@ from runbook.records.choices import choices_of
 from runbook.records.history import History
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine import run as engine
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.choices import Choices
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import Limit, Targets
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from runbook.outcomes import of_event
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.modes import Mode, Status
 from runbook.remote.ssh.shell import facts
 from runbook.steps import Command

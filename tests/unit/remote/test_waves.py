@@ -13,7 +13,8 @@ from runbook import events, secrets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused, LockHeld, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import unified_diff
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import Targets
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.consent import Consent

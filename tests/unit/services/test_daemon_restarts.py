@@ -14,7 +14,7 @@ from runbook.facts.fact import Fetched
 from runbook.facts.packages import ChangedFile, ChangedFiles, InstalledPackage
 from runbook.facts.processes import Process
 from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.settings import DaemonSettings
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.docker.checks import MarathonTasks
 from runbook.services.docker.client import DaemonState

@@ -11,7 +11,7 @@ from runbook.findings import Severity
 from runbook.operations.adopt.apps import omitted_pods
 from runbook.operations.backup.znodes.summary import StoredTasks
 from runbook.operations.backup.znodes.tree import parsed
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flags import Flags, ForeignFlags
 from runbook.services.marathon.client import AppChange, Marathon

@@ -26,7 +26,8 @@ from runbook.facts.units import Unit, UnitState
 from runbook.facts.yum import OfferedPackage
 from runbook.findings import Severity
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker import steps as docker

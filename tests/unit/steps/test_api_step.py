@@ -8,7 +8,7 @@ import pytest
 
 from runbook import events
 from runbook.errors import ApplyFailed, EndpointUnreachable, GateRefused, StepFailed
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.steps.api import ApiStep, run

@@ -9,7 +9,8 @@ import pytest
 from runbook.errors import StepFailed
 from runbook.facts.as_found import AsFound, FirstReading
 from runbook.facts.files import LinkStatus
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.protection import url_file
 from runbook.steps import File, Service
 from runbook.steps.containers import ServiceContainer

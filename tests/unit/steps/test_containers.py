@@ -18,7 +18,8 @@ from runbook.facts.containers import InspectedContainer
 from runbook.facts.docker import DockerInfo, DockerReport
 from runbook.facts.files import FileDigest
 from runbook.facts.images import ImageDetails, InspectedImage
-from runbook.remote.engine.step import Change, ProbedState
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import ProbedState
 from runbook.remote.ssh.state_directory import artifact_path
 from runbook.secrets import Secret
 from runbook.steps import containers, services

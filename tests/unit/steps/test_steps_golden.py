@@ -19,7 +19,8 @@ from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
 from runbook.facts import Unknown
 from runbook.facts.fact import Fact
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from tests.support.models.host import ModelHost
 
 GOLDEN = Path(__file__).parents[1] / "golden"

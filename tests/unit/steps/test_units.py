@@ -11,7 +11,7 @@ from runbook.errors import StepFailed
 from runbook.facts.fact import Fetched
 from runbook.facts.files import RealPath
 from runbook.facts.packages import ChangedFiles
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.docker.steps import DOCUMENTS_COMMAND
 from runbook.steps.units import PackagedUnit, SafePaths

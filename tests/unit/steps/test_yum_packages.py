@@ -14,7 +14,9 @@ from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
 from runbook.facts.host import FactBatch
 from runbook.facts.yum import Offer, OfferedPackage
-from runbook.remote.engine.step import ANYTHING, Change, state_on
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import state_on
+from runbook.remote.engine.step import ANYTHING
 from runbook.services.docker.steps import DockerPackage
 from runbook.services.guarding.step import JudgedStep
 from runbook.steps import Package

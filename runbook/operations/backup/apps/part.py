@@ -30,7 +30,7 @@ from runbook.operations.backup.apps import service_ports
 from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.checks import CheckOutcome, Precondition, require
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.secrets import mask
 from runbook.services.common.host_data import host_data

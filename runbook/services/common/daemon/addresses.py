@@ -10,9 +10,11 @@ from dataclasses import replace
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import EndpointUnreachable, RunbookError
+from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import host_facts
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.login import Login
@@ -45,11 +47,10 @@ def connection_file(site: Site, *, as_found: bool = True) -> tuple[Step, ...]:
 class _UrlDirectory(Directory):
     """The directory of /etc/mesos/zk. A host that stays without that file does not need it."""
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if host.value(PathStatus(self.path)) is None and host.as_found.accepts(f"file {ZK_FILE}", "absent"):
             return None
-        return super().plan(state, pending)
+        return super().plan_on(host, pending)
 
 
 def ip_of(host: HostParameters) -> str:

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Step, state_on
+from runbook.remote.engine.probing import plan_alone
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.site import Site
 
@@ -20,7 +21,7 @@ def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> Ch
     """Check that `host` does not differ from the steps `settings`. Raises HostUnreachable and StepFailed."""
     facts = hosts.reading(host)
     facts.load(fact for step in settings for fact in step.needed_facts)
-    changes = {step.label: step.plan(state_on(facts, step)) for step in settings}
+    changes = {step.label: plan_alone(step, facts) for step in settings}
     missing = [label for label, change in changes.items() if change is not None and not change.kept]
     text = f"not as in the parameters: {', '.join(missing)}" if missing else "its files are as in the parameters"
     return CheckOutcome(not missing, text, hint=hint, final=True)

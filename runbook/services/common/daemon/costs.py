@@ -18,7 +18,7 @@ from enum import Enum
 from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.settings import SECONDS, SettingChange
 from runbook.site.declared import DaemonRole
 

@@ -13,12 +13,13 @@ from runbook.facts.files import FileTree, HostFile
 from runbook.facts.options import parse_flags
 from runbook.facts.processes import Processes
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 
 @dataclass(frozen=True)
-class StrayDaemons(ReportOnlyStep):
+class StrayDaemons(FactStep, ReportOnlyStep):
     """A report of the processes of a daemon that run outside its unit. Nothing is stopped.
 
     `names` matches the name of such a process, and `word` one word of its command line; both are regular expressions.
@@ -36,8 +37,8 @@ class StrayDaemons(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (Unit(self.unit), Processes())
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host, strays = host_of(state), []
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        strays = []
         main, cgroup = main_pid(host, self.unit), rf"(?m)/{re.escape(self.unit)}\.service(/|$)"
         for process in daemon_processes(host, self.names, self.word):
             if process.pid != main and not re.search(cgroup, process.cgroups):

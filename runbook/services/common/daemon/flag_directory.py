@@ -10,7 +10,8 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree, text_of
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.flags import FlagSource
 from runbook.services.common.daemon.launch import Launch
@@ -21,7 +22,7 @@ _ASSIGNMENT = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Z][A-Z0-9_]*)=(.*)")
 
 
 @dataclass(frozen=True)
-class FlagDirectory(Step):
+class FlagDirectory(FactStep):
     """A directory in which each file is a flag. It must contain no file that would keep the daemon from starting.
 
     Files left by rpm (`.rpmnew`, …) are moved to the backup, because the runbook's own installation causes them. The
@@ -50,8 +51,8 @@ class FlagDirectory(Step):
         directory = [FileTree(self.directory)] if self.directory else []
         return (*directory, *map(FileText, self.source.defaults))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host, program = host_of(state), self.source.unit
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        program = self.source.unit
         names = [file.path.removeprefix(f"{self.directory}/") for file in self.source.files_on(host)]
         leftovers = tuple(name for name in names if name.endswith(RPM_LEFTOVERS))
         files = [name for name in names if name not in leftovers]

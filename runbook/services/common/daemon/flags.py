@@ -19,7 +19,8 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.hosts import Hosts
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.costs import Cost, cost_of
@@ -429,7 +430,7 @@ def _open_files(limits: str) -> str:
 
 
 @dataclass(frozen=True)
-class ForeignFlags(ReportOnlyStep):
+class ForeignFlags(FactStep, ReportOnlyStep):
     """A report of the flags and variables that no parameter names, with their files. Nothing is removed."""
 
     flags: FlagSource
@@ -445,8 +446,8 @@ class ForeignFlags(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return self.flags.needed_facts
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = self.known or Flags.read(self.flags, host_of(state))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        flags = self.known or Flags.read(self.flags, host)
         flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
         foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
@@ -461,7 +462,7 @@ class ForeignFlags(ReportOnlyStep):
 
 
 @dataclass(frozen=True)
-class OwnUnit(ReportOnlyStep):
+class OwnUnit(FactStep, ReportOnlyStep):
     """A daemon that runs under the expected unit, or not at all. Otherwise the step fails, before a stop or a start."""
 
     flags: FlagSource
@@ -474,6 +475,6 @@ class OwnUnit(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return self.flags.needed_facts
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        Flags.read(self.flags, host_of(state)).require_own_unit()
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        Flags.read(self.flags, host).require_own_unit()
         return None

@@ -17,7 +17,9 @@ from runbook.errors import ServiceError, StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 from runbook.secrets import Secret, SecretReference
 from runbook.services.common.daemon.flags import Flags, FlagSource
 from runbook.services.common.daemon.settings import DesiredSettings
@@ -93,7 +95,7 @@ OPEN = Protection()
 
 
 @dataclass(frozen=True)
-class AsksForCredentials(ReportOnlyStep):
+class AsksForCredentials(FactStep, ReportOnlyStep):
     """A daemon that is configured to ask for credentials. Otherwise the step fails, so that none starts unprotected.
 
     `names`: flags and variables, any one of which shows that. `parameter`: the field that describes it as protected.
@@ -112,8 +114,8 @@ class AsksForCredentials(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return self.flags.needed_facts
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags = Flags.read(self.flags, host_of(state))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        flags = Flags.read(self.flags, host)
         flags.require_known()
         # What only the process has does not count: its file may be gone.
         upcoming = {**flags.upcoming, **self.declared}
@@ -179,13 +181,13 @@ class _OpenUrl(File):
     parameter: str = ""
     as_found: bool = False
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if self.as_found and _is_as_found(host_of(state), self.path, self._bytes.decode().strip()):
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if self.as_found and _is_as_found(host, self.path, self._bytes.decode().strip()):
             return None
-        present = host_of(state).value(self._file)
+        present = host.value(self._file)
         if present is not None and present.kind == "file" and DIGEST.search(present.text):
             raise _keep_digest(self.path, self.parameter)
-        return super().plan(state, pending)
+        return super().plan_on(host, pending)
 
 
 @dataclass(frozen=True)
@@ -199,11 +201,11 @@ class _PrivateUrl(Lines):
     def label(self) -> str:
         return f"file {self.path}"
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         ((_, url),) = self.lines
-        if self.as_found and _is_as_found(host_of(state), self.path, url):
+        if self.as_found and _is_as_found(host, self.path, url):
             return None
-        return super().plan(state, pending)
+        return super().plan_on(host, pending)
 
     def script(self, change: Change) -> str:
         return self._write(change, "0600", "root:root") if change.observed == "absent" else super().script(change)

@@ -13,8 +13,10 @@ from runbook.facts.files import HostFile, PathStatus
 from runbook.facts.packages import InstalledPackage, OwningPackage
 from runbook.facts.system import Clock
 from runbook.remote.diff import Differences, unified_diff
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.engine.step import ANYTHING, Change, Step, host_of
+from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
 from runbook.services.common.daemon.flag_source import Edit
@@ -26,7 +28,7 @@ from runbook.steps.services import starts
 
 
 @dataclass(frozen=True)
-class _StartBlock(Step):
+class _StartBlock(FactStep):
     """A systemd drop-in that keeps a unit from starting for as long as the drop-in exists (ConditionPathExists)."""
 
     unit: str
@@ -74,8 +76,7 @@ class BlockUnitStart(_StartBlock):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, InstalledPackage(self.package))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if self.exists_on(host) or installed_as(host, self.package, None):
             return None
         if package_manager(host) != "rpm" or unpackaged(host, MESOS if self.unit in MESOS else ()):
@@ -99,8 +100,8 @@ class AllowUnitStart(_StartBlock):
     def label(self) -> str:
         return f"allow start of {self.unit}"
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if not self.exists_on(host_of(state)):
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if not self.exists_on(host):
             return None
         return Change("remove the drop-in", f"-{self.path}\n")
 
@@ -131,11 +132,10 @@ class PackagedDaemon(Service):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, InstalledPackage(self.package), Clock())
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change = super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change is None or "restart" not in change.actions:
             return change
-        host = host_of(state)
         if package_mark(self.package) in PackagedDaemon._stale(self, host, pending):
             change = replace(change, irreversible=f"the package {self.package} is replaced")
         waiting = [file.path for file in self.waiting_drop_ins(host)]
@@ -213,8 +213,8 @@ class ConfiguredDaemon(PackagedDaemon):
         """Return the edits that will be made before this step."""
         return [edit for edit in self.edits if edit.path in pending]
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        now, edits = self._read(host_of(state), pending), self._made(pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        now, edits = self._read(host, pending), self._made(pending)
         flags = now.after(edits)
         flags.launch.require_known()
         if flags.elsewhere:
@@ -223,7 +223,7 @@ class ConfiguredDaemon(PackagedDaemon):
             if is_due or not self.running or not flags.launch.process.unit or flags.differences(self._named):
                 flags.require_own_unit()
             return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
-        change = super().plan(state, pending)
+        change = super().plan_on(host, pending)
         if change is None:
             return None
         flags.require_known()
@@ -283,8 +283,8 @@ class ConfiguredDaemon(PackagedDaemon):
         flag = now.upcoming.get(name)
         return flag in now.waiting(frozenset()) and flag not in now.waiting(self._named)
 
-    def read_daemon(self, state: str) -> DaemonReading:
-        daemon, host = super().read_daemon(state), host_of(state)
+    def read_daemon(self, host: HostFacts) -> DaemonReading:
+        daemon = super().read_daemon(host)
         flags = self._read(host)
         settings = {*daemon.settings, *self.flags.defaults, *flags.launch.files}
         costly = {ZK_FILE, *(flag.path for flag in flags.assigned if self._is_costly(flag.name))}
@@ -299,11 +299,11 @@ class ConfiguredDaemon(PackagedDaemon):
     def _is_costly(self, name: str) -> bool:
         return name in self.flags.registered or cost_of(self.flags.role, name) in (Cost.TASKS, Cost.IDENTITY)
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        differences = super().compare(state, pending)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        differences = super().compare_on(host, pending)
         if "state" in differences or not self.running:
             return differences
-        return {**differences, **self._read(host_of(state)).after(self._made(pending)).differences(self._named)}
+        return {**differences, **self._read(host).after(self._made(pending)).differences(self._named)}
 
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(host, pending)

@@ -23,7 +23,9 @@ from difflib import get_close_matches
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts, Unknown
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.costs import with_costs
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
@@ -45,7 +47,7 @@ _ONE_ASSIGNMENT = re.compile(r"""(?:'[^']*'|"(?:[^"\\]|\\.)*"|\$\([^()]*\)|\s#.*
 
 
 @dataclass(frozen=True)
-class RefusedSettings(ReportOnlyStep):
+class RefusedSettings(FactStep, ReportOnlyStep):
     """Settings that are unknown, or cannot be put in force. The step fails, so that those after it are skipped."""
 
     unit: str
@@ -61,7 +63,7 @@ class RefusedSettings(ReportOnlyStep):
     def label(self) -> str:
         return f"settings of {self.unit}"
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         raise StepFailed(self.message, self.hint)
 
 

@@ -12,7 +12,7 @@ from runbook.causes import ClusterReading, question
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.steps.services import Guard
 
 _READS = 3

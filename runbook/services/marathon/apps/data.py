@@ -15,7 +15,7 @@ from functools import cached_property
 
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.marathon.definitions import App, app_id, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask

@@ -24,7 +24,7 @@ from runbook._util.wording import plural
 from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult

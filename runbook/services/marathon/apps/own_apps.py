@@ -13,7 +13,7 @@ from functools import partial
 from runbook._util.wording import first, plural
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition, check
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult

@@ -26,7 +26,7 @@ from runbook._util.wording import plural
 from runbook.errors import StepFailed
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts

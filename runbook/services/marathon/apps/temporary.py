@@ -18,7 +18,7 @@ from runbook.facts.images import InspectedImage
 from runbook.facts.system import ProgramPath
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote

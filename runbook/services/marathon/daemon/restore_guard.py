@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import PathStatus
 from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import unified_diff
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.common.zookeeper_session import session_of
 from runbook.site import Site
@@ -50,8 +51,7 @@ class BlockStartForRestore(BlockUnitStart):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path), Unit(self.unit))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         unit = host.value(Unit(self.unit))
         is_in_effect = unit is None or unit.load != "loaded" or self.path in unit.drop_ins
         if self.exists_on(host) and is_in_effect:

@@ -22,7 +22,8 @@ from runbook.facts.packages import InstalledPackage
 from runbook.facts.system import Platform
 from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.addresses import ip_of
@@ -219,8 +220,8 @@ class MarathonService(ConfiguredDaemon):
     host: HostParameters | None = field(default=None, kw_only=True, compare=False, repr=False)
     """Resolves the names in these URLs."""
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        differences = super().compare(state, pending)
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        differences = super().compare_on(host, pending)
         if not self.only_if_stalled or differences.keys() == {"election"}:
             return differences
         if "election" not in differences:
@@ -234,8 +235,8 @@ class MarathonService(ConfiguredDaemon):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, PathStatus(restore_guard.DROP_IN))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host, change = host_of(state), super().plan(state, pending)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change and starts(change) and host.value(PathStatus(restore_guard.DROP_IN)) is not None:
             message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
             raise StepFailed(message, restore_guard.HINT)

@@ -8,7 +8,7 @@ from functools import partial
 
 from runbook.errors import ServiceError, StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence

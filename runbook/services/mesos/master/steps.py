@@ -11,8 +11,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
 from runbook.facts.files import text_of
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.flag_source import Edit
@@ -93,8 +95,8 @@ class Quorum(File):
     work_dir: str = field(kw_only=True)
     in_force: str = field(default="", kw_only=True)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, host = super().plan(state, pending), host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         written = re.sub("[^0-9]", "", (text_of(host, self.path) or "")[:20])
         desired, before = int(self._bytes), self.in_force or written
         if not before or int(before) == desired or not has_replica(host, self.work_dir):
@@ -113,8 +115,8 @@ class MasterService(ConfiguredDaemon):
     quorum: int = field(kw_only=True)
     work_dir: str = field(default="", kw_only=True)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        flags, step = Flags.read(self.flags, host_of(state)), self
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        flags, step = Flags.read(self.flags, host), self
         running = (flags.value("quorum") or "") if flags.launch.process else ""
         # The guard refuses any other change of the quorum.
         if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
@@ -122,10 +124,10 @@ class MasterService(ConfiguredDaemon):
         if running.isdecimal() and int(running) != self.quorum:
             step = replace(step, irreversible=_NEW_QUORUM)
         is_moved = flags.running_value("work_dir") not in (None, self.work_dir)
-        if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host_of(state), self.work_dir):
+        if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host, self.work_dir):
             step = replace(step, flags=replace(self.flags, judged=self.flags.judged | {"work_dir"}))
             step = replace(step, irreversible=_MOVED_LOG)
-        return super(MasterService, step).plan(state, pending)
+        return super(MasterService, step).plan_on(host, pending)
 
 
 @dataclass(frozen=True)
@@ -139,8 +141,8 @@ class WorkDir(File):
 
     in_force: str = field(default="", kw_only=True)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, host = super().plan(state, pending), host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
         if change is None or change.content is None:
             return change
         before = self.in_force or (text_of(host, self.path) or "").partition("\n")[0]

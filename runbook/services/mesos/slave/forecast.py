@@ -28,7 +28,8 @@ from runbook.facts.files import FileText, FileTree, LinkStatus, PathStatus, text
 from runbook.facts.logs import JournalLines
 from runbook.facts.system import BOOT_ID, OWN_CGROUPS, ProgramPath
 from runbook.facts.units import NO_UNIT, Unit, UnitState
-from runbook.remote.engine.step import Change, state_on
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.probing import plan_alone
 from runbook.remote.gates.tasks import AffectedTask, TaskListing, app_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
@@ -306,7 +307,7 @@ def _forecast(
     restarts = _unit(facts).load != "loaded" and not read.elsewhere
     if not restarts and not refusal:
         service = daemon(site, SLAVE, host)
-        change = service.plan(state_on(facts, service))
+        change = plan_alone(service, facts)
         restarts = bool(written) or (change is not None and not change.kept)
     restarts = restarts or upgraded
     if not slave_id:
@@ -360,7 +361,7 @@ def _planned_start(site: Site, host: HostParameters, facts: HostFacts, edits: Se
     """Plan the start or restart of a slave after these edits, with the step that will make it. Raises StepFailed."""
     service = daemon(site, SLAVE, host, edits)
     pending = frozenset({package_mark(service.package), *(edit.path for edit in edits)})  # the mark makes it due
-    return service.plan(state_on(facts, service), pending)
+    return plan_alone(service, facts, pending)
 
 
 def _incompatibilities(

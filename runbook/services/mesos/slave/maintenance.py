@@ -24,7 +24,7 @@ from runbook._util.wording import first, plural
 from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.diff import before_after
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.mesos.client import Masters, MesosMaster

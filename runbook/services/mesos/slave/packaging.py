@@ -22,7 +22,8 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import text_of
 from runbook.facts.packages import InstalledPackage, PackageFiles
-from runbook.remote.engine.step import Change, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.services.mesos.flags import SLAVE
 from runbook.site.schema import MesosParameters
 from runbook.steps.installing import from_packages
@@ -34,7 +35,7 @@ _PACKAGINGS = {"slave": "mesosphere", "agent": "apache"}
 
 
 @dataclass(frozen=True)
-class SlavePackaging(ReportOnlyStep):
+class SlavePackaging(FactStep, ReportOnlyStep):
     """The installed package, which must be of the kind that the parameters imply. The step fails otherwise."""
 
     mesos: MesosParameters
@@ -47,8 +48,7 @@ class SlavePackaging(ReportOnlyStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (InstalledPackage(self.mesos.package),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         installed = from_packages(host, InstalledPackage(self.mesos.package))
         version = installed.version if installed else ""
         if self.mesos.version not in (version, version.partition("-")[0]):  # the step of the package reports that

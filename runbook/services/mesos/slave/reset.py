@@ -14,7 +14,8 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import LinkStatus
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.checks import Precondition
-from runbook.remote.engine.step import Change, Step, host_of
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.ssh.shell import quote
 from runbook.services.mesos.flags import SLAVE
@@ -39,7 +40,7 @@ def registered_id(host: HostFacts, work_dir: str) -> str:
 
 
 @dataclass(frozen=True)
-class ResetSlaveMetadata(Step):
+class ResetSlaveMetadata(FactStep):
     """Removal of the registration `slave_id`, so that the slave can register with its new settings.
 
     The step stops the slave and removes only the link `<work_dir>/meta/slaves/latest`, because a work_dir may also
@@ -72,8 +73,7 @@ class ResetSlaveMetadata(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (LinkStatus(self.path),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        host = host_of(state)
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if registered_id(host, self.work_dir) != self.slave_id:
             return None
         diff = "".join(
@@ -118,7 +118,7 @@ def describe_loss(tasks: tuple[str, ...] | None, executors: Sequence[str] = ()) 
 
 
 @dataclass(frozen=True)
-class EndLeftoverTasks(Step):
+class EndLeftoverTasks(FactStep):
     """End executors and tasks of earlier slave registrations, which Mesos neither lists nor ends.
 
     These are the processes with a MESOS_SLAVE_ID other than that of the current registration and a sandbox below one of
@@ -139,8 +139,8 @@ class EndLeftoverTasks(Step):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (LinkStatus(latest_path(self.work_dirs[0])), *WORKLOAD_FACTS)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        executors = list(self.leftovers(state))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        executors = list(self.leftovers(host))
         if not executors:
             return None
         actions = []
@@ -156,15 +156,15 @@ class EndLeftoverTasks(Step):
             listings=listings_of(executors, is_share=False),
         )
 
-    def leftovers(self, state: str) -> Iterator[RunningExecutor]:
+    def leftovers(self, host: HostFacts) -> Iterator[RunningExecutor]:
         """Yield the executors that the step ends. Raises StepFailed if there may be others."""
-        executors = self._executors(state)
-        latest = registered_id(host_of(state), self.work_dirs[0])
+        executors = self._executors(host)
+        latest = registered_id(host, self.work_dirs[0])
         if latest:  # without a current registration, nothing shows which executors are leftovers
             yield from (executor for executor in executors if executor.slave_id != latest)
 
-    def _executors(self, state: str) -> Iterator[RunningExecutor]:
-        workload = MesosWorkload.read(host_of(state))
+    def _executors(self, host: HostFacts) -> Iterator[RunningExecutor]:
+        workload = MesosWorkload.read(host)
         if workload.problem:
             raise StepFailed(workload.problem, "repair that on the host, then run this again")
         return workload.executors(self.work_dirs)
@@ -191,16 +191,16 @@ class EndSlaveTasks(EndLeftoverTasks):
     def label(self) -> str:
         return "tasks of the slave"
 
-    def leftovers(self, state: str) -> Iterator[RunningExecutor]:
-        return self._executors(state)
+    def leftovers(self, host: HostFacts) -> Iterator[RunningExecutor]:
+        return self._executors(host)
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*super().needed_facts, Unit(SLAVE))
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        change, host = super().plan(state, pending), host_of(state)
-        executors = list(self.leftovers(state))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        change = super().plan_on(host, pending)
+        executors = list(self.leftovers(host))
         doomed = [_names(executors)] if change else []
         is_registered = self.slave_id and registered_id(host, self.work_dirs[0]) == self.slave_id
         if is_registered and (host.value(Unit(SLAVE)) or NO_UNIT).active in _TAKES_TASKS:

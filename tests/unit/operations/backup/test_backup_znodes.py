@@ -29,7 +29,7 @@ from runbook.operations.backup.znodes.part import MarathonZnodes
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.backup.znodes.tree import BATCH, SavedZnode, TreeChanged, ZnodeTree, parsed
 from runbook.remote.checks import CheckOutcome, require
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.remote.ssh import routed_kazoo

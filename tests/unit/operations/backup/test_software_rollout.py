@@ -15,7 +15,8 @@ from runbook.facts.packages import ProvidedVersions
 from runbook.facts.system import ProgramPath
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.findings import Finding, Severity
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import steps as marathon

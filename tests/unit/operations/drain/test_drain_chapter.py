@@ -15,7 +15,7 @@ from runbook.operations.drain import DrainSlaves, chapter
 from runbook.operations.drain.command import command_lock
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.hosts import Hosts

@@ -8,7 +8,7 @@ import pytest
 
 from runbook.errors import StepFailed
 from runbook.facts.options import parse_flags, parse_options
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.secrets import mask
 from runbook.services.common.daemon.costs import COSTS, Cost, with_costs
 from runbook.services.common.daemon.settings import Setting, SettingChange

@@ -14,7 +14,8 @@ import pytest
 from runbook.errors import ApplyFailed, ParameterError, StepFailed
 from runbook.facts.system import HelpText
 from runbook.facts.units import SystemdVersion
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 import pytest
 
 from runbook.facts.units import ManagerEnvironment
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.marathon.daemon import steps as marathon

@@ -11,7 +11,8 @@ import pytest
 
 from runbook.errors import StepFailed
 from runbook.facts.docker import SETTINGS, DaemonHelp
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.docker.declared import WRITTEN
 from runbook.services.docker.settings import declarable

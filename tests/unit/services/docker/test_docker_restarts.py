@@ -10,7 +10,7 @@ import pytest
 
 from runbook.facts.containers import RunningContainers
 from runbook.facts.system import ClockReading
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Output
 from runbook.services.docker import steps, workload
 from runbook.services.docker.checks import DockerSnapshot, MarathonTasks

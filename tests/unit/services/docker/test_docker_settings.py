@@ -10,7 +10,7 @@ import pytest
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown
 from runbook.facts.docker import SETTINGS
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.services.docker.settings import DaemonSettings, SettingsInUse
 from runbook.steps.permissions import ClosedToOthers
 from tests.support.models.docker import running_docker, silenced

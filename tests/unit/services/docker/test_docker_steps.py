@@ -12,7 +12,8 @@ from runbook.facts.docker import SETTINGS
 from runbook.facts.files import PathStatus
 from runbook.facts.units import Unit
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import ACTIVATE
 from runbook.services.docker import steps

@@ -10,7 +10,7 @@ import pytest
 
 from runbook.errors import CheckFailed, GateRefused
 from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.modes import Mode, Status
 from runbook.services.common.host_data import data_volumes

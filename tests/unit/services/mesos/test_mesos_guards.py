@@ -16,7 +16,8 @@ from runbook.facts import Unknown
 from runbook.facts.logs import MatchingLines
 from runbook.operations.drain import quorums
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence

@@ -23,7 +23,7 @@ from runbook.errors import (
 )
 from runbook.facts import Unknown
 from runbook.records import journal
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode, Status

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from runbook.remote.engine.step import ANYTHING, Change
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import ANYTHING
 from runbook.remote.modes import Mode
 from runbook.services.docker.client import SETTINGS
 from runbook.services.registry.expected_tasks import ExpectedTasks, due_apps

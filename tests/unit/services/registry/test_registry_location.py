@@ -15,7 +15,7 @@ from runbook.facts import Unknown
 from runbook.facts.container_files import ContainerFile, RegistryFiles
 from runbook.facts.files import PathStatus
 from runbook.operations.adopt import containers
-from runbook.remote.engine.step import ProbedState
+from runbook.remote.engine.probing import ProbedState
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import quote
 from runbook.services.registry import garbage, steps

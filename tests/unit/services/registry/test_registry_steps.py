@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
 from runbook.errors import ParameterError, StepFailed
 from runbook.facts import Unknown
-from runbook.remote.engine.step import ProbedState
+from runbook.remote.engine.probing import ProbedState
 from runbook.secrets import Secret
 from runbook.services.registry import steps
 from runbook.services.registry.certificate import Certificate

@@ -7,7 +7,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.step import Change
+from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.zookeeper.chapter import ZooKeeper

@@ -17,7 +17,8 @@ from runbook.facts.units import Enablement
 from runbook.facts.users import DeniedPaths, UserName
 from runbook.operations.members.ensemble import require_reconfig
 from runbook.operations.members.transition import check_restarts
-from runbook.remote.engine.step import Change, Step
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
 from runbook.services.zookeeper import boot
