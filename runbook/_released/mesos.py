@@ -19,6 +19,7 @@ from runbook.causes.catalogue import causes_of
 from runbook.causes.cause import in_general
 from runbook.errors import NoLeader, RunbookError
 from runbook.findings import Severity
+from runbook.remote.engine.probing import host_of
 from runbook.remote.engine.step import Step
 from runbook.secrets import mask
 from runbook.services.common.http.client import Timeouts
@@ -30,7 +31,9 @@ from runbook.services.mesos.flags import SLAVE, slave_warnings
 from runbook.services.mesos.master.guards import before_stop_of_master
 from runbook.services.mesos.model import SCALARS
 from runbook.services.mesos.slave.info import Incompatibility, Machine, SlaveInfo, incompatibilities
+from runbook.services.mesos.slave.reset import EndLeftoverTasks
 from runbook.services.mesos.steps import StopSlave, stopped
+from runbook.services.mesos.workload import RunningExecutor
 from runbook.site import Site
 from runbook.site.ports import PortRanges
 from runbook.steps import Service
@@ -423,3 +426,7 @@ def off(program: str, consequence: str, site: Site | None = None) -> tuple[Step,
     if program == SLAVE:
         return stopped(StopSlave, program, consequence)
     return stopped(Service, program, consequence, partial(before_stop_of_master, site))
+
+
+def leftovers(self: EndLeftoverTasks, state: str) -> Iterable[RunningExecutor]:
+    return self.leftovers_on(host_of(state))

@@ -105,7 +105,7 @@ _MARATHON, _MESOS = "runbook.services.marathon", "runbook.services.mesos"
 
 SPLIT = {
     "runbook.remote.engine.step": ("runbook.remote.engine.probing",),
-    f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks"),
+    f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks daemon.restore_guard"),
     f"{_MESOS}.chapter": _below(_MESOS, "master.chapter slave.chapter"),
     f"{_MESOS}.checks": _below(_MESOS, "master.checks slave.checks"),
     f"{_MESOS}.guards": _below(_MESOS, "master.guards slave.guards"),

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, NoReturn, Self
 
 from runbook.errors import StepFailed
 from runbook.facts.host import HostFacts
@@ -85,11 +85,15 @@ def _as_state(host: HostFacts) -> Iterator[ProbedState]:
 
 
 def host_of(state: str) -> HostFacts:
-    """Return the facts in the `state` of a step. Raises StepFailed for plain text outside of a plan."""
+    """Return the facts in the `state` of a step. For plain text outside of a plan, each fact raises StepFailed."""
     host = state.host if isinstance(state, ProbedState) else _planning.get()
     if host is None:
-        raise StepFailed("this step plans from the facts of a host, not from text", "give the step to `Hosts.apply`")
+        host = HostFacts(_refuse_to_fetch)
     return host.with_probe_output(str(state))
+
+
+def _refuse_to_fetch(batches: object) -> NoReturn:
+    raise StepFailed("this step plans from the facts of a host, not from text", "give the step to `Hosts.apply`")
 
 
 def state_on(host: HostFacts, step: Step) -> ProbedState:

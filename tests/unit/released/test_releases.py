@@ -167,7 +167,14 @@ def test_current_notebooks_load_no_adapter() -> None:
         "print(*sorted(name for name in sys.modules if name.startswith('runbook._released.')))"
     )
     loaded = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
-    assert {name.rpartition(".")[2] for name in loaded.split()} <= {"names", "modules", "locks", "records", "site"}
+    assert {name.rpartition(".")[2] for name in loaded.split()} <= {
+        "names",
+        "modules",
+        "importing",
+        "locks",
+        "records",
+        "site",
+    }
 
 
 def test_the_version_is_that_of_the_distribution() -> None:

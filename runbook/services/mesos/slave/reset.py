@@ -140,7 +140,7 @@ class EndLeftoverTasks(FactStep):
         return (LinkStatus(latest_path(self.work_dirs[0])), *WORKLOAD_FACTS)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        executors = list(self.leftovers(host))
+        executors = list(self.leftovers_on(host))
         if not executors:
             return None
         actions = []
@@ -156,7 +156,7 @@ class EndLeftoverTasks(FactStep):
             listings=listings_of(executors, is_share=False),
         )
 
-    def leftovers(self, host: HostFacts) -> Iterator[RunningExecutor]:
+    def leftovers_on(self, host: HostFacts) -> Iterator[RunningExecutor]:
         """Yield the executors that the step ends. Raises StepFailed if there may be others."""
         executors = self._executors(host)
         latest = registered_id(host, self.work_dirs[0])
@@ -191,7 +191,7 @@ class EndSlaveTasks(EndLeftoverTasks):
     def label(self) -> str:
         return "tasks of the slave"
 
-    def leftovers(self, host: HostFacts) -> Iterator[RunningExecutor]:
+    def leftovers_on(self, host: HostFacts) -> Iterator[RunningExecutor]:
         return self._executors(host)
 
     @property
@@ -200,7 +200,7 @@ class EndSlaveTasks(EndLeftoverTasks):
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         change = super().plan_on(host, pending)
-        executors = list(self.leftovers(host))
+        executors = list(self.leftovers_on(host))
         doomed = [_names(executors)] if change else []
         is_registered = self.slave_id and registered_id(host, self.work_dirs[0]) == self.slave_id
         if is_registered and (host.value(Unit(SLAVE)) or NO_UNIT).active in _TAKES_TASKS:
