@@ -13,9 +13,9 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.targets import Targets
 from runbook.remote.hosts import Hosts
 from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.master import chapter, checks
+from runbook.services.mesos.master import checks
 from runbook.services.mesos.master.chapter import MesosMasters
-from runbook.services.mesos.slave import forecast
+from runbook.services.mesos.slave import chapter, forecast, offers
 from runbook.services.mesos.slave import rolling as slaves
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from tests.support.running.opening import opener
@@ -39,7 +39,7 @@ def claims(emitted: list[Event]) -> list[tuple[object, ...]]:
 def test_only_selected_slaves_must_offer_the_new_resources(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch, emitted: list[Event]
 ) -> None:
-    monkeypatch.setattr(slaves, "offered", lambda _, hosts: CheckOutcome([h.name for h in hosts] == ["node1"], ""))
+    monkeypatch.setattr(offers, "offered", lambda _, hosts: CheckOutcome([h.name for h in hosts] == ["node1"], ""))
     opener(MesosSlaves, working_directory)(SITE, "apply").offers()
     assert claims(emitted) == [
         ("the slave offers its resources on node2, node3", False, False),

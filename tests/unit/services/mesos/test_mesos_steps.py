@@ -336,7 +336,7 @@ def test_only_executors_of_earlier_slaves_in_this_work_dir_are_ended(
     monkeypatch.setattr(EndLeftoverTasks, "GRACE", 0)
     step = EndLeftoverTasks((str(work_dir),))
     state = host.probe(step)
-    (executor,) = step.leftovers(state)
+    (executor,) = step.leftovers_on(state.host)
     assert (executor.executor, executor.slave_id) == ("web.1", OLD)
     assert tasks["old"].pid in executor.pids
     change = changed(step.plan(state))
@@ -351,7 +351,7 @@ def test_containers_of_earlier_slaves_are_recognised_by_their_names() -> None:
     host = MesosHost().register(NEW).contain(f"mesos-{OLD}.fdafe28e", "registry:2").contain(f"mesos-{NEW}.aa", "web:1")
     state = host.state()
     step = EndLeftoverTasks(("/var/lib/mesos",))
-    (executor,) = step.leftovers(state)
+    (executor,) = step.leftovers_on(state.host)
     assert (executor.container, executor.executor) == (f"mesos-{OLD}.fdafe28e", "fdafe28e")
     script = step.script(changed(step.plan(state)))
     assert "xargs -r docker stop" in script
