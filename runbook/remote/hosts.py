@@ -21,13 +21,14 @@ from runbook.events import emit_progress
 from runbook.facts import Fact, FactAnswer, FactUnknown, HostFacts, Unknown
 from runbook.facts.as_found import AsFound
 from runbook.facts.files import FileText, text_of
-from runbook.remote.checks import CheckOutcome, Precondition, check
+from runbook.remote.checks import CheckOutcome, check
 from runbook.remote.engine.choices import Choices
 from runbook.remote.engine.fetching import host_facts
 from runbook.remote.engine.guarding import CallGuards, daemon_support, rules_of
 from runbook.remote.engine.probing import ProbedState
 from runbook.remote.engine.restarts import CallRestarts
 from runbook.remote.engine.rollback import RollbackReport
+from runbook.remote.engine.rolling import RollingChange
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE, Step
 from runbook.remote.engine.targets import NOT_SELECTED, READ_ONLY_HINT, Targets
@@ -36,7 +37,7 @@ from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.engine.waves import Waves, foresee
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.gates.approval import Approval
-from runbook.remote.modes import Mode, Status
+from runbook.remote.modes import Mode
 from runbook.remote.results import BAD, ApplyResult
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.connection import OPENING, Gateway
@@ -409,46 +410,10 @@ class Hosts:
             run.skip(f"not changed, because {names} cannot be changed")
 
     def _roll(self, steps: Steps, probed: Sequence[HostRun], turns: Turns, name: str, deadline: float) -> ApplyResult:
-        runs, waves = {run.host: run for run in probed}, self._waves(steps)
-        hosts, patience = turns.hosts, turns.patience
-        names = [host.name for host in hosts]
+        waves = self._waves(steps)
         restarts = replace(self._restarts(probed), health=turns.health(), rollback_after=turns.rollback_after)
-
-        def await_host(host: HostParameters) -> None:
-            try:
-                if not (runs[host.name].failed or waves.stopped):
-                    restarts.await_host(runs[host.name], partial(turns.is_well, host))
-            except CheckFailed as error:
-                waves.stopped = error
-
-        if not restarts.yield_to_unfinished():
-            for host in hosts:  # an interrupted call has restarted these, and has not seen them come back
-                if self.targets.include(host.name) and runs[host.name].finished and restarts.open_on(runs[host.name]):
-                    await_host(host)
-        if not (waves.stopped or any(run.failed for run in runs.values())):
-            waves.ask([runs[name] for name in names])
-        watched = self._watched(steps, deadline) if not all(run.finished for run in runs.values()) else set()
-        for position, host in enumerate(hosts):
-            run = runs[host.name]
-            if run.finished:
-                continue
-            turn = f"host {position + 1} of {len(hosts)}"
-            emit_progress(turn, host=host.name, done=position, total=len(hosts), order=names)
-            if reason := _ended([other.host for other in runs.values() if other.failed], waves.stopped):
-                run.skip(reason)
-                continue
-            conditions = []
-            if earlier := [other for other in hosts[:position] if other.name in watched]:
-                probe = partial(turns.are_well, earlier)
-                conditions.append(Precondition(f"the hosts before {host.name} are healthy", probe, patience))
-            if turns.before is not None:
-                conditions.append(
-                    Precondition(f"the cluster can do without {host.name}", partial(turns.before, host), patience)
-                )
-            restarts.before_turn(run)
-            waves.make([run], conditions)
-            if any(result.status is Status.CHANGED for result in run.results) or restarts.open_on(run):
-                await_host(host)
+        runs = {run.host: run for run in probed}
+        RollingChange(runs, turns, waves, restarts, partial(self._watched, steps, deadline)).make()
         return _concluded(name, self.mode, probed, waves.stopped, restarts.conclude())
 
     def _watched(self, steps: Steps, deadline: float) -> set[str]:
@@ -503,15 +468,6 @@ def _steps_of(host: HostParameters, steps: Steps) -> Sequence[Step]:
             "or apply them in separate calls"
         )
     return own
-
-
-def _ended(failed: Sequence[str], stopped: GateRefused | CheckFailed | None) -> str | None:
-    """Return why a rolling change goes no further; None if it does."""
-    if failed:
-        return f"not changed, because {', '.join(failed)} failed or cannot be reached"
-    if isinstance(stopped, GateRefused):
-        return "not changed, because a gate of another host was not approved"
-    return f"not changed, because of an earlier host: {stopped.message}" if stopped else None
 
 
 def _announce(name: str, mode: Mode, runs: Sequence[HostRun]) -> None:

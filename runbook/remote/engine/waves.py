@@ -77,32 +77,54 @@ class Waves:
         that a wrong setting cannot stop them all.
         """
         selected = [run for run in runs if self.targets.include(run.host)]
-
-        def advance(run: HostRun, doubtful: bool, alone: bool) -> None:
-            if reason := self._stop(selected):
-                run.skip(reason)
-            elif not doubtful or self._may_change(run, conditions, alone):
-                self._looks[run.host] = 0
-                is_restart = run.restarts_daemon
-                run.guarded(partial(self._limited.act, run) if self._limited else run.act)
-                self._has_restarted |= is_restart and not run.failed
-                if run.has_broken_daemon:
-                    self._broken = run.host
-
         while left := [run for run in runs if not run.finished]:
-            gated = any(change.gates for run in left for _, change in run.changes + run.ahead)
-            gated = gated or any(self._unplanned(run) for run in left)
+            is_gated = self._has_gates(left)
             self.ask(left)
             left = [run for run in left if not run.finished]
             alone = bool(conditions) or any(run.preconditions for run in left)
             workers = self.targets.workers(len(selected))
             if not self._stop(selected):
                 _relay(left, workers)
-            if not (alone or self._has_restarted or self._stop(selected)):
-                left = [run for run in left if run.restarts_daemon][:1] or left
-            run_concurrently(
-                partial(advance, doubtful=gated or alone, alone=alone), left, workers=1 if alone else workers
-            )
+            if alone:
+                workers = 1
+            elif not self._stop(selected):
+                left = self._first_restart_alone(left)
+            advance = partial(self._advance, selected=selected, conditions=conditions, is_gated=is_gated, alone=alone)
+            run_concurrently(advance, left, workers=workers)
+
+    def _has_gates(self, runs: Sequence[HostRun]) -> bool:
+        """Return whether the next wave of any host has a gate, approved or not."""
+        if any(change.gates for run in runs for _, change in run.changes + run.ahead):
+            return True
+        return any(self._unplanned(run) for run in runs)
+
+    def _first_restart_alone(self, runs: list[HostRun]) -> list[HostRun]:
+        """Return the hosts of the next round: only the first that restarts a daemon, until a restart has succeeded."""
+        restarting = [run for run in runs if run.restarts_daemon]
+        if restarting and not self._has_restarted:
+            return restarting[:1]
+        return runs
+
+    def _advance(
+        self, run: HostRun, selected: Sequence[HostRun], conditions: Sequence[Precondition], is_gated: bool, alone: bool
+    ) -> None:
+        """Make the next wave of one host, skip the host, or leave it for the next round."""
+        if reason := self._stop(selected):
+            run.skip(reason)
+            return
+        may_be_outdated = is_gated or alone  # a person or another host has taken time since the plan
+        if may_be_outdated and not self._may_change(run, conditions, alone):
+            return
+        self._looks[run.host] = 0
+        is_restart = run.restarts_daemon
+        if self._limited:
+            run.guarded(partial(self._limited.act, run))
+        else:
+            run.guarded(run.act)
+        if is_restart and not run.failed:
+            self._has_restarted = True
+        if run.has_broken_daemon:
+            self._broken = run.host
 
     def _may_change(self, run: HostRun, conditions: Sequence[Precondition], alone: bool) -> bool:
         """Plan the wave of a host again, and return whether it is approved and its preconditions hold at this moment.
@@ -112,8 +134,10 @@ class Waves:
         """
         self._looks[run.host] += 1
         run.guarded(partial(self._look_again, run))
-        if run.finished or any(self._unapproved(run)) or (run.preconditions and not alone):
+        if run.finished or any(self._unapproved(run)):
             return False
+        if run.preconditions and not alone:
+            return False  # the new plan has brought them, and other hosts are being changed right now
         try:
             return require([*conditions, *run.preconditions])
         except CheckFailed as error:

@@ -1,0 +1,108 @@
+"""A rolling change: one host after another, each only while the earlier ones are well (`Hosts.rolling`)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from runbook.errors import CheckFailed, GateRefused
+from runbook.events import emit_progress
+from runbook.remote.checks import Precondition
+from runbook.remote.engine.restarts import CallRestarts
+from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.turns import Turns
+from runbook.remote.engine.waves import Waves
+from runbook.remote.modes import Status
+from runbook.site import HostParameters
+
+
+@dataclass(frozen=True)
+class RollingChange:
+    """The changes of hosts that have been read and planned.
+
+    runs: the steps of each host, by its name.
+    find_watched: returns the names of the hosts that must be well. It may read hosts that are not selected.
+    """
+
+    runs: Mapping[str, HostRun]
+    turns: Turns
+    waves: Waves
+    restarts: CallRestarts
+    find_watched: Callable[[], set[str]]
+
+    def make(self) -> None:
+        """Ask at the gates once for all hosts, and give each host its turn.
+
+        Afterwards each run has its results, and `waves.stopped` is the gate or check that ended the change, if any.
+        The caller rolls back a failed restart (`CallRestarts.conclude`). Raises RecordError.
+        """
+        has_yielded = self.restarts.yield_to_unfinished()
+        if not has_yielded:
+            self._await_interrupted_restarts()
+        if self._reason_to_stop() is None:
+            self.waves.ask([self.runs[host.name] for host in self.turns.hosts])
+        if not all(run.finished for run in self.runs.values()):
+            self._take_turns()
+
+    def _await_interrupted_restarts(self) -> None:
+        """Wait for the hosts that an interrupted call has restarted, and has not seen come back."""
+        for host in self.turns.hosts:
+            run = self.runs[host.name]
+            if self.waves.targets.include(host.name) and run.finished and self.restarts.open_on(run):
+                self._await(host)
+
+    def _take_turns(self) -> None:
+        hosts = self.turns.hosts
+        order = [host.name for host in hosts]
+        watched = self.find_watched()
+        for position, host in enumerate(hosts):
+            run = self.runs[host.name]
+            if run.finished:
+                continue
+            turn = f"host {position + 1} of {len(hosts)}"
+            emit_progress(turn, host=host.name, done=position, total=len(hosts), order=order)
+            if reason := self._reason_to_stop():
+                run.skip(reason)
+                continue
+            earlier = [other for other in hosts[:position] if other.name in watched]
+            self._change(host, earlier)
+
+    def _change(self, host: HostParameters, earlier: Sequence[HostParameters]) -> None:
+        run = self.runs[host.name]
+        self.restarts.before_turn(run)
+        self.waves.make([run], self._conditions(host, earlier))
+        has_changed = any(result.status is Status.CHANGED for result in run.results)
+        if has_changed or self.restarts.open_on(run):
+            self._await(host)
+
+    def _conditions(self, host: HostParameters, earlier: Sequence[HostParameters]) -> list[Precondition]:
+        """Return what must hold before each wave of a host, besides the preconditions of its steps."""
+        conditions = []
+        if earlier:
+            are_well = partial(self.turns.are_well, earlier)
+            conditions.append(Precondition(f"the hosts before {host.name} are healthy", are_well, self.turns.patience))
+        if self.turns.before is not None:
+            can_spare = partial(self.turns.before, host)
+            conditions.append(Precondition(f"the cluster can do without {host.name}", can_spare, self.turns.patience))
+        return conditions
+
+    def _await(self, host: HostParameters) -> None:
+        """Wait until a host is back. If it is not, no further host is changed."""
+        run = self.runs[host.name]
+        if run.failed or self.waves.stopped:
+            return
+        try:
+            self.restarts.await_host(run, partial(self.turns.is_well, host))
+        except CheckFailed as error:
+            self.waves.stopped = error
+
+    def _reason_to_stop(self) -> str | None:
+        """Return why the change goes no further; None if it does."""
+        if failed := [run.host for run in self.runs.values() if run.failed]:
+            return f"not changed, because {', '.join(failed)} failed or cannot be reached"
+        if isinstance(self.waves.stopped, GateRefused):
+            return "not changed, because a gate of another host was not approved"
+        if self.waves.stopped:
+            return f"not changed, because of an earlier host: {self.waves.stopped.message}"
+        return None
