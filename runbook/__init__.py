@@ -1,5 +1,13 @@
 """An executable runbook for clusters of ZooKeeper, Mesos, Marathon, Docker and a private registry.
 
+    from runbook import File, Hosts, Mode, Site
+
+    with Hosts.of(Site.load("parameters/lab.yml"), mode=Mode.PLAN) as hosts:
+        for result in hosts.apply([File("/etc/motd", "hello\\n")]):
+            print(result.host, result.summary)
+
+To read the code, begin with the map in docs/architecture.md.
+
 The names here are the interface for steps, chapters and operations of your own (docs/reference/interface.md). Each is
 imported when it is first used: `import runbook` loads nothing else, and affects no other package.
 """
@@ -18,6 +26,20 @@ if TYPE_CHECKING:
     from runbook.errors import StepFailed as StepFailed
     from runbook.events import Note as Note
     from runbook.events import emit_note as emit_note
+    from runbook.facts.containers import InspectedContainer as InspectedContainer
+    from runbook.facts.disks import Disk as Disk
+    from runbook.facts.fact import Fetched as Fetched
+    from runbook.facts.fact import Found as Found
+    from runbook.facts.fact import Missing as Missing
+    from runbook.facts.fact import SingleFact as SingleFact
+    from runbook.facts.fact import Unknown as Unknown
+    from runbook.facts.files import DirectoryEntries as DirectoryEntries
+    from runbook.facts.files import FileText as FileText
+    from runbook.facts.files import PathStatus as PathStatus
+    from runbook.facts.host import HostFacts as HostFacts
+    from runbook.facts.listeners import ListeningSockets as ListeningSockets
+    from runbook.facts.packages import InstalledPackage as InstalledPackage
+    from runbook.facts.units import Unit as Unit
     from runbook.findings import Finding as Finding
     from runbook.findings import Findings as Findings
     from runbook.operations.arguments import Validation as Validation
@@ -29,6 +51,8 @@ if TYPE_CHECKING:
     from runbook.remote.checks import Precondition as Precondition
     from runbook.remote.diff import Differences as Differences
     from runbook.remote.engine.change import Change as Change
+    from runbook.remote.engine.fact_step import FactStateStep as FactStateStep
+    from runbook.remote.engine.fact_step import FactStep as FactStep
     from runbook.remote.engine.step import StateStep as StateStep
     from runbook.remote.engine.step import Step as Step
     from runbook.remote.gates.request import GateRequest as GateRequest
@@ -63,6 +87,14 @@ _PUBLIC = {
     "chapter": ("Chapter", "section"),
     "errors": ("RunbookError", "StepFailed"),
     "events": ("Note", "emit_note"),
+    "facts.containers": ("InspectedContainer",),
+    "facts.disks": ("Disk",),
+    "facts.fact": ("Fetched", "Found", "Missing", "SingleFact", "Unknown"),
+    "facts.files": ("DirectoryEntries", "FileText", "PathStatus"),
+    "facts.host": ("HostFacts",),
+    "facts.listeners": ("ListeningSockets",),
+    "facts.packages": ("InstalledPackage",),
+    "facts.units": ("Unit",),
     "findings": ("Finding", "Findings"),
     "operations.arguments": ("Validation",),
     "operations.operation": ("Operation",),
@@ -75,7 +107,9 @@ _PUBLIC = {
     "remote.modes": ("Mode",),
     "remote.results": ("ApplyResult",),
     "remote.ssh.shell": ("facts", "quote"),
-    "remote.engine.step": ("Change", "StateStep", "Step"),
+    "remote.engine.change": ("Change",),
+    "remote.engine.fact_step": ("FactStateStep", "FactStep"),
+    "remote.engine.step": ("StateStep", "Step"),
     "secrets": ("SecretReference",),
     "site": ("Site",),
     "site.arguments": ("HostNames", "OperationArguments"),

@@ -59,7 +59,9 @@ def test_guides_work(fleet: Fleet) -> None:
     start, apply, operation = (block.splitlines() for block in blocks(guide, "sh"))
     for command in start:
         run(command)
-    Path("own/kernel.py").write_text(blocks(DOCS / "how-to/add-a-step.md", "python")[0])
+    (home / "vm").symlink_to(home)
+    step = blocks(DOCS / "how-to/add-a-step.md", "python")[0]
+    Path("own/kernel.py").write_text(step.replace("/proc/sys", str(home)))
     Path("own/tuning.py").write_text(blocks(guide, "python")[0] + STATE_AT_HOME)
     write_site(fleet, SITE, blocks(guide, "yaml")[0])
     _, verified = (run(command) for command in apply)

@@ -17,6 +17,7 @@ from runbook import settings
 from runbook.errors import ApplyFailed, RunbookError
 from runbook.records import notification
 from runbook.services.common.http import client as http
+from tests.support.hosts.local import write_program
 from tests.support.hosts.loopback import Fleet
 from tests.support.running.own_directory import DOCS, blocks, write_site
 
@@ -26,7 +27,7 @@ EXAMPLES = blocks(DOCS / "reference/interface.md", "python")
 @pytest.fixture
 def names() -> dict[str, Any]:
     """What the examples define."""
-    defined: dict[str, Any] = {"__name__": "example"}
+    defined: dict[str, Any] = {"__name__": __name__}
     exec(compile("\n".join(EXAMPLES), "interface.md", "exec", dont_inherit=True), defined)
     return defined
 
@@ -52,6 +53,16 @@ def test_every_name_is_used_in_an_example() -> None:
 def test_examples_of_steps_are_valid(names: dict[str, Any]) -> None:
     for step in names["STEPS"]:
         assert subprocess.run(["sh", "-n"], input=step.probe(), text=True).returncode == 0, step.label
+
+
+def test_example_of_a_fact_has_three_answers_and_plans_a_step(names: dict[str, Any], fleet: Fleet) -> None:
+    getent = "case $2 in (shop) echo shop:x:1:1::/srv:/bin/sh;; (gone) exit 2;; (*) echo broken >&2; exit 1;; esac"
+    write_program(fleet["node1"].home / "bin", "getent", getent)
+    with fleet.hosts(runbook.Mode.PLAN) as hosts:
+        logins = [names["describe_login"](hosts.reading("node1"), user) for user in ("shop", "gone", "other")]
+        (planned,) = hosts.apply([names["NoLogin"]()])
+    assert logins == ["logs in with /bin/sh", "no such user", "unknown: broken"]
+    assert planned.diff == "-shell: /bin/sh\n+shell: /sbin/nologin\n"
 
 
 def test_examples_run(names: dict[str, Any], fleet: Fleet, working_directory: Path) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from runbook import Change, Differences, StateStep, Step, facts, quote
 from runbook.remote.modes import Mode, Status
-from runbook.steps import Command, File
+from runbook.steps import Command, Directory, File
 from tests.support.hosts.local import ME, MY_GROUP
 from tests.support.hosts.loopback import Fleet
 
@@ -102,6 +102,27 @@ def test_a_step_plans_applies_and_converges(fleet: Fleet, tmp_path: Path, name: 
     statuses = [status(fleet, mode, step) for mode in (Mode.PLAN, Mode.APPLY, Mode.APPLY, Mode.VERIFY)]
     assert statuses == [Status.WOULD_CHANGE, Status.CHANGED, Status.OK, Status.OK]
     assert (tmp_path / "greeting").read_text() == "hello"
+
+
+@dataclass(frozen=True)
+class MarkedDirectory(Directory):
+    """Adds a value from its own probe to those that a shipped step compares."""
+
+    def probe(self) -> str:
+        return f'echo "mark=$(cat {quote(self.path)}/mark 2>/dev/null)"\n'
+
+    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+        return {**super().compare(state, pending), "mark": (facts(state)["mark"], "yes")}
+
+
+def test_each_step_compares_the_output_of_its_own_probe(fleet: Fleet, tmp_path: Path) -> None:
+    steps = []
+    for mark in ("yes", "no"):
+        (tmp_path / mark).mkdir(0o700)
+        (tmp_path / mark / "mark").write_text(mark)
+        steps.append(MarkedDirectory(str(tmp_path / mark), mode="0700", owner=ME, group=MY_GROUP))
+    with fleet.hosts(Mode.PLAN) as hosts:
+        assert [result.diff for result in hosts.apply(steps)] == ["", "-mark: no\n+mark: yes\n"]
 
 
 def test_a_shipped_step_plans_from_the_output_of_its_probe(fleet: Fleet, tmp_path: Path) -> None:
