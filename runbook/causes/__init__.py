@@ -7,7 +7,7 @@
         if host.need(Unit("docker")).active == "inactive":
             yield STOPPED.finding(host.name, "docker.service is inactive")
 
-The rules are in the packages `rules` of the services; `catalogue` lists them, and `diagnosis` runs them.
+The rules are in the packages `rules` of the services; `catalogue` lists them. Begin with `diagnosis`, which runs them.
 """
 
 from runbook.causes.areas import Area as Area

@@ -1,4 +1,7 @@
-"""The `runbook` command. Each module of this package has commands that belong together."""
+"""The `runbook` command. Each module of this package has commands that belong together.
+
+Begin with `catalogue`, which lists the commands, and `rollout`, which has those of the daily path.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """Export Marathon's apps to Kubernetes and Compose, and account for every field. Nothing on the cluster is changed.
 
+Begin with `run`.
+
 reading/      find the definitions in files, a backup or a running Marathon, and read them into the model
 ledger        what became of each value of a definition; `causes` and `differences` explain why one is not exact
 model         a workload, in terms of neither Marathon nor a target

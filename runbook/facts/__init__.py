@@ -1,5 +1,7 @@
 """The state of a host as typed facts: each has a small request, a static script, and one parser.
 
+Begin with `fact`, then `host`.
+
     match host[Unit("docker")]:
         case Found(unit): ...
         case Missing(): ...

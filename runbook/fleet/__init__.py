@@ -1,4 +1,4 @@
-"""One command on many sites. Dask carries the work; what happened is in the records of the sites.
+"""One command on many sites. Dask carries the work; what happened is in the records of the sites. Begin with `run`.
 
     the command     order, sites, waves, skipping → run → dispatch, roster → results; history, record
     its output      display, tables, page, continuing

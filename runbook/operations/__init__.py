@@ -1,1 +1,5 @@
-"""Operations on a running cluster, each with a notebook in `notebooks/operations/` (`runbook operate NAME SITE`)."""
+"""Operations on a running cluster, each with a notebook in `notebooks/operations/` (`runbook operate NAME SITE`).
+
+Begin with `operation`, their base class; `drain` is a typical one. `adopt` and `bundle` are commands without a
+notebook.
+"""

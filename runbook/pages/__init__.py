@@ -1,4 +1,6 @@
-"""Pages with widgets that stay open: what the registry console and the board have in common.
+"""Pages with widgets that stay open: the cluster's `board`, the registry's `console`, and what they have in common.
+
+Begin with `session`.
 
 - `chapter`: a session as a chapter with its record; `session`: its actions, one at a time; `gate`: their approval.
 - `panel`: the widgets of a session; `widgets`, `markup` (HTML) and `texts`: their parts.

@@ -1,4 +1,4 @@
-"""Records: what rollouts leave in `outputs/`.
+"""Records: what rollouts leave in `outputs/`. Begin with `journal`: all else is derived from it.
 
 journal            one synced line per event, each with the hash of the line before
 history, summary   chapters and sections, reconstructed from events

@@ -1,5 +1,7 @@
 """Steps on hosts over SSH: compare the current with the desired state, and change only what differs.
 
+Begin with `hosts`.
+
 hosts     the hosts of a site: their facts, and steps on all of them at once or one at a time
 engine/   Step and Change (the kinds of steps are in runbook/steps/), and their life on one host and in waves
 gates/    approvals before disruptive changes

@@ -1,4 +1,4 @@
-"""Rollouts: chapters in order, under the lock of their cluster.
+"""Rollouts: chapters in order, under the lock of their cluster. Begin with `start`, then `run`.
 
 start              begin a rollout, or continue one that failed
 request            the typed options of a rollout

@@ -1,4 +1,4 @@
-"""Secrets: references instead of values in parameter files, and the masking of every output.
+"""Secrets: references instead of values in parameter files, and the masking of every output. Begin with `reference`.
 
 reference  `SecretReference`: what a parameter file holds. `resolve()` fetches the value and registers it
 redaction  `redact`, `redact_data`: remove the registered values, in all common encodings, from any output

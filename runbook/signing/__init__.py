@@ -1,4 +1,4 @@
-"""Signatures by the operators' OpenSSH keys.
+"""Signatures by the operators' OpenSSH keys. Begin with `envelope`.
 
 keys             Ed25519 keys from a file or from ssh-agent
 envelope         DSSE: a signed document with any number of signatures

@@ -1,5 +1,7 @@
 """The parameters of one site: what a parameter file may contain, and how it is validated.
 
+Begin with `schema`, then `site`.
+
 site         `Site`: load a parameter file, and check the files and secrets that it names
 schema       the sections, with their defaults
 roles        the facts of each role: ports, memory, packages, colours, …

@@ -1,4 +1,6 @@
-"""Kinds of steps, one per module. Each states the desired state of one thing on a host (`runbook.Step`).
+"""Kinds of steps, one per module. Each states the desired state of one thing on a host (`runbook.FactStep`).
+
+Begin with `files`, then `services`. `api` is the base of the steps that act over HTTP.
 
 Steps need POSIX sh and coreutils on the host, and the tool that manages the thing (rpm, yum, systemctl, docker).
 """

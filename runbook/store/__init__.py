@@ -1,5 +1,7 @@
 """A directory of backups: files by digest, and a manifest for each backup. docs/backup-format.md describes it.
 
+Begin with `store`.
+
 layout       the names in the directory
 encryption   age, to SSH keys or age keys
 compression  gzip

@@ -1,5 +1,7 @@
 """A cluster step by step in JupyterLab (`runbook open`), and the directory in which to work (`runbook init`).
 
+Begin with `server` for `open`, and with `layout` for `init`.
+
 - `state`: the chapters of a record with their last runs, shown by the start page: `workspace.chapters()`.
 - `copies`: working copies of the notebooks, with the parameters of the site. The originals are never changed.
 - `server`: JupyterLab on the directory of a record; `settings`: its configuration.

@@ -1,1 +1,1 @@
-"""Write the model as files for Docker Compose."""
+"""Write the model as files for Docker Compose. Begin with `writer`."""

@@ -1,1 +1,1 @@
-"""Write the model as objects of Kubernetes."""
+"""Write the model as objects of Kubernetes. Begin with `writer`."""

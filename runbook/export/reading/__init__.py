@@ -1,1 +1,1 @@
-"""Find Marathon's definitions, and read apps and pods into the model."""
+"""Find Marathon's definitions, and read apps and pods into the model. Begin with `sources`, then `apps`."""

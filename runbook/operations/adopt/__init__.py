@@ -1,5 +1,7 @@
 """`runbook adopt`: read an existing cluster over SSH, and write the parameter file that describes it.
 
+Begin with `adoption`.
+
 survey       what is read on a host: its packages, its daemons and their flags
 member       what is read of its ZooKeeper
 reports      what a daemon reports about itself over the network

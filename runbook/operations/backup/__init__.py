@@ -1,4 +1,4 @@
-"""Back up a cluster, and restore it. docs/backup-format.md describes what is written.
+"""Back up a cluster, and restore it. docs/backup-format.md describes what is written. Begin with `part`, then `saving`.
 
 - `saving`, `restoring`: the methods of the notebooks `backup`, `prove_backup` and `restore`.
 - `restore_run`: the order in which a restore checks, asks, saves and changes.

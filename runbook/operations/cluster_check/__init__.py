@@ -1,4 +1,4 @@
-"""The daily check of a cluster: what will fail soon, and what to do about it.
+"""The daily check of a cluster: what will fail soon, and what to do about it. Begin with `chapter`.
 
 chapter      the methods of the notebook; the first runs the catalogue (`runbook.causes`)
 measured     the numbers that the next check compares with

@@ -1,4 +1,4 @@
-"""A diagnostic bundle of the whole cluster, collected over SSH while everything else may be down.
+"""A diagnostic bundle of the whole cluster, collected over SSH while everything else may be down. Begin with `chapter`.
 
 chapter    the methods of the notebook
 sources    what is collected on a host: a script, a time-out and a size limit for each source

@@ -1,4 +1,4 @@
-"""Drain slaves for maintenance, and return them.
+"""Drain slaves for maintenance, and return them. Begin with `chapter`.
 
 - `placement`: which tasks move where, and which cannot move.
 - `plan`: what the drain of one slave will do, and its gates.

@@ -1,4 +1,4 @@
-"""Failover drills: cause a fault, compare its effect with the prediction, and end it.
+"""Failover drills: cause a fault, compare its effect with the prediction, and end it. Begin with `chapter`.
 
 - `scenario`: which daemons each drill affects, and the predicted effect.
 - `faults`: the steps that begin and end a fault.

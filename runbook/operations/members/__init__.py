@@ -1,4 +1,4 @@
-"""Add, remove and replace hosts: the difference between two parameter files of one cluster.
+"""Add, remove and replace hosts: the difference between two parameter files of one cluster. Begin with `chapter`.
 
 - `transition`: what joins and leaves, in which order, and which changes are refused.
 - `ensemble`: change the members of ZooKeeper, one at a time.

@@ -1,4 +1,4 @@
-"""The board: a live page of the whole cluster, and actions on its apps.
+"""The board: a live page of the whole cluster, and actions on its apps. Begin with `page`.
 
 It runs in a notebook (operations/cluster_board.ipynb), or as a web page served by Voilà (`runbook board SITE`).
 

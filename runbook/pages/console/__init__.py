@@ -1,5 +1,7 @@
 """The registry console: search, inspect, delete and tag images, and collect garbage (document 8.3.3).
 
+Begin with `page`.
+
 It runs in a notebook (operations/registry_console.ipynb), or as a web page served by Voilà (`runbook console SITE`).
 Each action asks for approval at a gate on the page, and is recorded as a section of the session's record.
 

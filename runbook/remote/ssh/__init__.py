@@ -1,1 +1,4 @@
-"""The way to a host: logins, connections, tunnels, framed scripts, streams and uploads. It knows no step."""
+"""The way to a host: logins, connections, tunnels, framed scripts, streams and uploads. It knows no step.
+
+Begin with `session`, which runs scripts on one host.
+"""

@@ -1,1 +1,1 @@
-"""Run a notebook in a Jupyter kernel of its own, for papermill and for rollouts."""
+"""Run a notebook in a Jupyter kernel of its own, for papermill and for rollouts. Begin with `engine`."""

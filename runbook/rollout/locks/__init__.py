@@ -1,1 +1,1 @@
-"""One `apply` of a cluster at a time: files on this machine, and a znode in its ensemble."""
+"""One `apply` of a cluster at a time: files on this machine, and a znode in its ensemble. Begin with `lock`."""

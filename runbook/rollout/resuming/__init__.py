@@ -1,1 +1,1 @@
-"""The part of the runbook that a rollout runs, and how a later attempt continues it."""
+"""The part of the runbook that a rollout runs, and how a later attempt continues it. Begin with `scope`."""

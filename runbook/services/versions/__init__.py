@@ -1,4 +1,4 @@
-"""Which versions are supported, and how a cluster gets from one to another.
+"""Which versions are supported, and how a cluster gets from one to another. Begin with `table`.
 
 table        the supported versions, and those that must not meet
 routes       which changes of a version are allowed, and the route across components

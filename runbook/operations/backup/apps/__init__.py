@@ -1,1 +1,1 @@
-"""The part `apps`: the definitions of Marathon's apps."""
+"""The part `apps`: the definitions of Marathon's apps. Begin with `part`."""

@@ -1,1 +1,1 @@
-"""The part `data`: the directories of the hosts to which apps write."""
+"""The part `data`: the directories of the hosts to which apps write. Begin with `part`."""

@@ -1,1 +1,1 @@
-"""The part `database`: the site's MySQL."""
+"""The part `database`: the site's MySQL. Begin with `part`."""

@@ -1,1 +1,1 @@
-"""The part `registry`: tags, manifests and blobs."""
+"""The part `registry`: tags, manifests and blobs. Begin with `part`."""

@@ -1,1 +1,1 @@
-"""Marathon's state in ZooKeeper, as a part of a backup."""
+"""Marathon's state in ZooKeeper, as a part of a backup. Begin with `part`."""

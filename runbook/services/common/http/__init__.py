@@ -1,1 +1,1 @@
-"""HTTP for all services of the cluster."""
+"""HTTP for all services of the cluster. Begin with `client`."""

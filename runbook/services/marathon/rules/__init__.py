@@ -1,1 +1,1 @@
-"""The rules of the catalogue of causes for Marathon and its apps."""
+"""The rules of the catalogue of causes for Marathon and its apps. Begin with `instances` or `apps`."""

@@ -1,1 +1,1 @@
-"""The rules of the catalogue of causes for masters and slaves."""
+"""The rules of the catalogue of causes for masters and slaves. Begin with `masters` or `slaves`."""

@@ -1,1 +1,1 @@
-"""The rules that find why MySQL ends, or runs without serving its clients."""
+"""The rules that find why MySQL ends, or runs without serving its clients. Begin with `server`."""

@@ -1,4 +1,4 @@
-"""Why a ZooKeeper does not start or serve (document 1.3), and what will keep it from serving.
+"""Why a ZooKeeper does not start or serve (document 1.3), and what will keep it from serving. Begin with `daemon`.
 
 The document advises never to kill ZooKeeper, and otherwise to correct `myid` according to the log. That is doubtful:
 `zkServer.sh stop` is itself a `kill -9`, and a wrong myid is only one of the causes.
