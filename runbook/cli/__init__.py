@@ -1,6 +1,6 @@
 """The `runbook` command. Each module of this package has commands that belong together.
 
-Begin with `catalogue`, which lists the commands, and `rollout`, which has those of the daily path.
+Begin with `rollout`, which has `plan`, `apply` and `verify`.
 """
 
 from __future__ import annotations
