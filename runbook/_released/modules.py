@@ -90,6 +90,7 @@ MODULES = _moved() | {
     "runbook.operations.status": "runbook.services.overview.status",
     "runbook.remote.read_ahead": "runbook._released.steps",
     "runbook.services.common.daemon.fitting": "runbook.services.common.daemon.writing",
+    "runbook.services.docker.declared": "runbook.services.docker.writing",
 }
 """The present path of each old one. Where the old path is a package now, that package has the module's names."""
 
@@ -102,8 +103,13 @@ def _below(package: str, modules: str) -> tuple[str, ...]:
 
 
 _MARATHON, _MESOS = "runbook.services.marathon", "runbook.services.mesos"
+_DAEMON, _ZOOKEEPER = "runbook.services.common.daemon", "runbook.services.zookeeper"
 
 SPLIT = {
+    f"{_DAEMON}.flags": _below(_DAEMON, "costs drift"),
+    f"{_DAEMON}.writing": _below(_DAEMON, "desired refusals"),
+    f"{_ZOOKEEPER}.config": _below(_ZOOKEEPER, "running"),
+    f"{_ZOOKEEPER}.settings": _below(_ZOOKEEPER, "writing"),
     "runbook.remote.engine.step": ("runbook.remote.engine.probing",),
     f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks daemon.restore_guard"),
     f"{_MESOS}.chapter": _below(_MESOS, "master.chapter slave.chapter"),

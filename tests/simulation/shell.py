@@ -15,9 +15,8 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.former_files import FormerFile
 from runbook.remote.engine.rollback import FormerDaemon
 from runbook.remote.engine.step import Step
-from runbook.services.common.daemon.drift import StrayDaemons
+from runbook.services.common.daemon.drift import ForeignFlags, OwnUnit, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.common.daemon.flags import ForeignFlags, OwnUnit
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.marathon.daemon.restore_guard import BlockStartForRestore
 from runbook.services.mesos.flags import ListFlag

@@ -9,11 +9,12 @@ from runbook.errors import RunbookError
 from runbook.facts.as_found import AsFound, FirstReading
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt.draft import ClusterHost, Draft, Location
+from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.settings import DesiredSettings
-from runbook.services.common.daemon.writing import is_satisfied, seen_from
+from runbook.services.common.daemon.writing import is_satisfied
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.configuration import desired_master, desired_slave
 from runbook.services.mesos.wrapper import DEFAULT_PORTS, same_value

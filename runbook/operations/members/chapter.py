@@ -25,7 +25,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import BY_HAND, PROGRAMS, refuse_containers
-from runbook.services.common.daemon.flags import OwnUnit
+from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.systems import require_systemd
 from runbook.services.docker.chapter import DockerHosts

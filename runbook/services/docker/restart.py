@@ -20,8 +20,7 @@ from runbook.facts.files import PathStatus
 from runbook.facts.packages import ChangedFiles
 from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.containers import running_daemons
-from runbook.services.common.daemon.costs import Cost, cost_of
-from runbook.services.common.daemon.flags import ACTIVATE, DROP
+from runbook.services.common.daemon.costs import ACTIVATE, DROP, Cost, cost_of
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
 from runbook.services.common.daemon.start_script import UNKNOWN

@@ -26,8 +26,7 @@ from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.secrets import mask_data
-from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
-from runbook.services.common.daemon.flags import ACTIVATE
+from runbook.services.common.daemon.costs import ACTIVATE, Cost, cost_of, with_costs, with_possible_costs
 from runbook.services.common.daemon.loaded_file import loaded_file
 from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.docker.client import SETTINGS

@@ -33,10 +33,10 @@ from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
-from runbook.services.docker.declared import WRITTEN, DeclaredDockerSettings
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
+from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
 from runbook.services.marathon.apps.images import image_step
 from runbook.services.marathon.definitions import image_of
 from runbook.services.versions.docker_package import installed_docker, storage_driver

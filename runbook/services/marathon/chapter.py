@@ -27,8 +27,9 @@ from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.flags import Flags, OwnUnit
-from runbook.services.common.daemon.writing import steps_by_host
+from runbook.services.common.daemon.drift import OwnUnit
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.drills import distinct_settings, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable

@@ -10,20 +10,14 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import connection_file, ip_of
 from runbook.services.common.daemon.configured import connected, in_place
+from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings, seen_from
 from runbook.services.common.daemon.flag_source import ZK_FILE, Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import with_digest
+from runbook.services.common.daemon.refusals import RefusedSettings, unless_refused
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
-from runbook.services.common.daemon.writing import (
-    RefusedSettings,
-    declared_settings,
-    found_settings,
-    own_settings,
-    seen_from,
-    unless_refused,
-    write,
-)
+from runbook.services.common.daemon.writing import write
 from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source, slave_flags
 from runbook.services.mesos.wrapper import LISTS
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site

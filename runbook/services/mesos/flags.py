@@ -22,10 +22,10 @@ from runbook.remote.engine.fact_step import FactStep
 from runbook.secrets import mask_arguments
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.daemon.desired import declared_settings
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flag_source import is_variable
 from runbook.services.common.daemon.spellings import same_machines
-from runbook.services.common.daemon.writing import declared_settings
 from runbook.services.common.daemon.znodes import MESOS
 from runbook.services.mesos.resources import show
 from runbook.services.mesos.wrapper import COMMON, DEFAULT_PORTS, LISTS, MesosWrapper, same_value, spellings_of

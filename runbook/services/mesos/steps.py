@@ -21,9 +21,9 @@ from dataclasses import dataclass, replace
 from runbook.facts import HostFacts
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
-from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
+from runbook.services.common.daemon.drift import DaemonPaths, ForeignFlags, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.common.daemon.flags import Flags, ForeignFlags
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import AsksForCredentials
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
 from runbook.services.mesos.configuration import parameters_of

@@ -17,7 +17,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connection_file
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.writing import steps_by_host
+from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import steps as mesos

@@ -22,7 +22,7 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.writing import RefusedSettings
+from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
@@ -40,8 +40,8 @@ from runbook.services.zookeeper.running import (
     refuse_split,
     running_members,
 )
-from runbook.services.zookeeper.settings import DeclaredKeys
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
+from runbook.services.zookeeper.writing import DeclaredKeys
 from runbook.site import HostParameters
 from runbook.views.tables import Table
 

@@ -329,13 +329,13 @@ def foreign_settings(config: ZooCfg, allowed: Collection[str], desired: Mapping[
             case "dataLogDir":
                 return same_path(value, values.get("dataDir", ""))
             case "minSessionTimeout" | "maxSessionTimeout":
-                return value in ("-1", str(_SESSION_TICKS[key] * ticks))
+                return value in ("-1", str(SESSION_TICKS[key] * ticks))
         return key in OWN or key in desired or DEFAULTS.get(key, "\0").lower() == value.lower()
 
     return {key: value for key, value in values.items() if not expected(key, value) and not _matches(key, allowed)}
 
 
-_SESSION_TICKS = {"minSessionTimeout": 2, "maxSessionTimeout": 20}
+SESSION_TICKS = {"minSessionTimeout": 2, "maxSessionTimeout": 20}
 
 
 def foreign_properties(command: str, allowed: Collection[str]) -> dict[str, str]:
@@ -346,62 +346,3 @@ def foreign_properties(command: str, allowed: Collection[str]) -> dict[str, str]
 
 def _matches(name: str, patterns: Iterable[str]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)
-
-
-# settings in force
-
-
-def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple[str, str]]:
-    """Return the settings in which a running ZooKeeper differs from its zoo.cfg: running and configured value.
-
-    `conf` is the member's answer to the four-letter word `conf`; settings that are missing in it are not compared. A
-    standalone ZooKeeper does not report the settings of an ensemble. `myid` is the member's desired id.
-    """
-    pairs = (line.split("=", 1) for line in conf.splitlines() if "=" in line)
-    running = {key.strip(): value.strip() for key, value in pairs}
-    differences = {}
-    for key, value in _effective_settings(config).items():
-        current = running.get(key, value)
-        if key in DIRECTORIES:
-            current = current.removesuffix("/version-2")
-            comparable = value.startswith("/") and current.startswith("/")
-            if comparable and not same_path(current, value):
-                differences[key] = (current, value)
-        elif current != value:
-            differences[key] = (current, value)
-    if differences.get("dataLogDir") == differences.get("dataDir"):  # it only follows dataDir
-        differences.pop("dataLogDir", None)
-    if len(config.servers) < 2 or "serverId" not in running:
-        return differences
-    if running["serverId"] != str(myid):
-        differences["myid"] = (running["serverId"], str(myid))
-    if "membership:" in conf:  # from 3.5 on
-        members = {key: value for key, value in running.items() if re.fullmatch(r"server\.\d+", key)}
-        for key in sorted(members.keys() | config.servers.keys()):
-            current, desired = members.get(key, "none"), config.servers.get(key, "none")
-            if _voter(current) != _voter(desired) or _voter(current) is None:
-                differences[key] = (current, desired)
-    return differences
-
-
-def _effective_settings(config: ZooCfg) -> dict[str, str]:
-    """Return the settings that `conf` reports, with the values that ZooKeeper derives from zoo.cfg."""
-    values = config.values
-    reported = (*OWN, "dataLogDir", "maxClientCnxns", "clientPortListenBacklog", *_SESSION_TICKS)
-    settings = {key: values[key] for key in reported if key in values}
-    if "dataDir" in settings:
-        settings.setdefault("dataLogDir", settings["dataDir"])
-    settings.setdefault("maxClientCnxns", DEFAULTS["maxClientCnxns"])
-    tick = values.get("tickTime", "3000")
-    if tick.isdecimal():
-        settings.setdefault("tickTime", tick)
-        for key, ticks in _SESSION_TICKS.items():
-            if settings.get(key, "-1") == "-1":
-                settings[key] = str(ticks * int(tick))
-    return settings
-
-
-def _voter(line: str) -> tuple[object, bool] | None:
-    """Return the part of a line `server.N` that `conf` reports: addresses, and whether it is an observer."""
-    server = ServerLine.parse(line)
-    return None if server is None else (server.addresses, server.observer)

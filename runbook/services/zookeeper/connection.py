@@ -8,7 +8,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.flags import ZK_FILE, FlagSource
-from runbook.services.common.daemon.writing import RefusedSettings
+from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.znodes import is_other, refusal_of_move
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source

@@ -17,10 +17,9 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
-from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.costs import activating, with_costs
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.settings import Setting, SettingChange
-from runbook.services.common.daemon.steps import activating
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
 from runbook.services.zookeeper.config import DIRECTORIES

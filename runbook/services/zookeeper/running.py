@@ -18,11 +18,16 @@ from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import (
+    DEFAULTS,
+    DIRECTORIES,
+    OWN,
+    SESSION_TICKS,
+    ServerLine,
     ZooCfg,
     could_split,
     member_differences,
     myid_path,
-    running_differences,
+    same_path,
     server_lines,
     zoo_cfg_path,
 )
@@ -250,3 +255,59 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostP
         f"nothing was changed.\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
         hint,
     )
+
+
+def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple[str, str]]:
+    """Return the settings in which a running ZooKeeper differs from its zoo.cfg: running and configured value.
+
+    `conf` is the member's answer to the four-letter word `conf`; settings that are missing in it are not compared. A
+    standalone ZooKeeper does not report the settings of an ensemble. `myid` is the member's desired id.
+    """
+    pairs = (line.split("=", 1) for line in conf.splitlines() if "=" in line)
+    running = {key.strip(): value.strip() for key, value in pairs}
+    differences = {}
+    for key, value in _effective_settings(config).items():
+        current = running.get(key, value)
+        if key in DIRECTORIES:
+            current = current.removesuffix("/version-2")
+            comparable = value.startswith("/") and current.startswith("/")
+            if comparable and not same_path(current, value):
+                differences[key] = (current, value)
+        elif current != value:
+            differences[key] = (current, value)
+    if differences.get("dataLogDir") == differences.get("dataDir"):  # it only follows dataDir
+        differences.pop("dataLogDir", None)
+    if len(config.servers) < 2 or "serverId" not in running:
+        return differences
+    if running["serverId"] != str(myid):
+        differences["myid"] = (running["serverId"], str(myid))
+    if "membership:" in conf:  # from 3.5 on
+        members = {key: value for key, value in running.items() if re.fullmatch(r"server\.\d+", key)}
+        for key in sorted(members.keys() | config.servers.keys()):
+            current, desired = members.get(key, "none"), config.servers.get(key, "none")
+            if _voter(current) != _voter(desired) or _voter(current) is None:
+                differences[key] = (current, desired)
+    return differences
+
+
+def _effective_settings(config: ZooCfg) -> dict[str, str]:
+    """Return the settings that `conf` reports, with the values that ZooKeeper derives from zoo.cfg."""
+    values = config.values
+    reported = (*OWN, "dataLogDir", "maxClientCnxns", "clientPortListenBacklog", *SESSION_TICKS)
+    settings = {key: values[key] for key in reported if key in values}
+    if "dataDir" in settings:
+        settings.setdefault("dataLogDir", settings["dataDir"])
+    settings.setdefault("maxClientCnxns", DEFAULTS["maxClientCnxns"])
+    tick = values.get("tickTime", "3000")
+    if tick.isdecimal():
+        settings.setdefault("tickTime", tick)
+        for key, ticks in SESSION_TICKS.items():
+            if settings.get(key, "-1") == "-1":
+                settings[key] = str(ticks * int(tick))
+    return settings
+
+
+def _voter(line: str) -> tuple[object, bool] | None:
+    """Return the part of a line `server.N` that `conf` reports: addresses, and whether it is an observer."""
+    server = ServerLine.parse(line)
+    return None if server is None else (server.addresses, server.observer)

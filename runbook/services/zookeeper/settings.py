@@ -9,26 +9,19 @@ release that has it, or under its series.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
-from runbook.errors import StepFailed
-from runbook.facts import HostFacts
 from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.costs import with_costs, with_possible_costs
 from runbook.services.common.daemon.loaded_file import loaded_file
 from runbook.services.common.daemon.settings import Setting, SettingChange
-from runbook.services.versions.inventory import zookeeper_jar_version
 from runbook.services.versions.table import VersionRange
-from runbook.services.zookeeper.config import DEFAULTS, DIRECTORIES, ZooCfg, foreign_settings, same_path
-from runbook.services.zookeeper.member import HostMember, is_directory
-from runbook.site import Site
+from runbook.services.zookeeper.config import DIRECTORIES, ZooCfg, foreign_settings
+from runbook.services.zookeeper.member import HostMember
 from runbook.site.declared_rules import why_refused
-from runbook.site.errors import did_you_mean
 from runbook.steps.services import started_at
 
-_KEYS = {
+KEYS_SINCE = {
     (): """dataLogDir clientPortAddress maxClientCnxns minSessionTimeout maxSessionTimeout electionAlg syncEnabled
         quorumListenOnAllIPs autopurge.snapRetainCount autopurge.purgeInterval cnxTimeout forceSync leaderServes
         globalOutstandingLimit preAllocSize snapCount skipACL serverCnxnFactory observer.syncEnabled authProvider.*
@@ -65,7 +58,7 @@ _KEYS = {
 
 def versions_with(key: str) -> VersionRange | None:
     """Return the versions that read a key; None if none does."""
-    for first, names in _KEYS.items():
+    for first, names in KEYS_SINCE.items():
         if any(fnmatchcase(key, name) for name in names.split()):
             return VersionRange(first)
     return None
@@ -78,64 +71,6 @@ def declarable(config: ZooCfg) -> dict[str, str]:
         for key, value in foreign_settings(config, (), {}).items()
         if versions_with(key) and not why_refused("zookeeper", key, value)
     }
-
-
-@dataclass(frozen=True)
-class DeclaredKeys:
-    """The `settings` of one member. None: the key must not be set."""
-
-    site: Site = field(repr=False, compare=False)
-    values: Mapping[str, str | None]
-
-    def applied_to(self, config: ZooCfg) -> ZooCfg:
-        """Return the settings that a zoo.cfg has once these are written."""
-        values = {**config.values, **self.values}
-        return ZooCfg("".join(f"{key}={value}\n" for key, value in values.items() if value is not None))
-
-    def changed(self, config: ZooCfg) -> dict[str, str | None]:
-        """Return those that a zoo.cfg does not have yet."""
-        return {key: value for key, value in self.values.items() if config.values.get(key) != value}
-
-    def judged(self, edit: Change | None, config: ZooCfg, host: HostFacts) -> Change | None:
-        """Return the edit of a zoo.cfg behind the gates of the restart that will follow.
-
-        They are asked here, because any start activates the file. Raises StepFailed for a key that the member does not
-        read, or with which it would lose its data.
-        """
-        changed = self.changed(config)
-        for key in (key for key, value in self.values.items() if value is not None):
-            if versions_with(key) is None:
-                hint = did_you_mean(key, " ".join(_KEYS.values()).split()) or "remove it from `settings`"
-                raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
-        if edit is None or not changed:
-            return edit
-        member = HostMember(self.site, host)
-        has_run = member.process is not None or is_directory(host, f"{member.data_dir}/version-2")
-        self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
-        if not has_run:
-            return edit
-        defaults = {**DEFAULTS, "dataLogDir": member.data_dir}
-        changes = []
-        for key, value in changed.items():
-            before, after = config.values.get(key) or defaults.get(key), value or defaults.get(key)
-            if not (before and after and same_path(before, after)):
-                old = Setting(before, member.files.path) if before else None
-                changes.append(SettingChange(key, old, Setting(after, "settings") if after else None))
-        return with_costs(edit, "zookeeper", changes)
-
-    def _require_version(self, keys: list[str], host: HostFacts, has_run: bool) -> None:
-        zookeeper = self.site.zookeeper
-        for key in keys:
-            versions = versions_with(key)
-            if versions is None or not versions.first:
-                continue
-            version = zookeeper_jar_version(host, zookeeper.home) or zookeeper.version
-            if version and version not in versions:
-                message = f"ZooKeeper {version} has no setting {key}, and would ignore it: it needs {versions}"
-                raise StepFailed(message, "remove it from `settings`")
-            if not version and has_run:
-                message = f"{key} needs ZooKeeper {versions}, and no jar in {zookeeper.home} shows the version"
-                raise StepFailed(message, "set zookeeper.version")
 
 
 def with_waiting_keys(restart: Change, member: HostMember) -> Change:

@@ -69,10 +69,10 @@ from runbook.rollout import anchors
 from runbook.secrets import Secret
 from runbook.services.common.daemon.addresses import connection_file
 from runbook.services.common.daemon.containers import DaemonContainer
+from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flag_directory import FlagDirectory
-from runbook.services.common.daemon.flags import OwnUnit
+from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart, ConfiguredDaemon, PackagedDaemon
-from runbook.services.common.daemon.writing import RefusedSettings
 from runbook.services.common.drills import DrillNote, RememberedDrill
 from runbook.services.docker import steps as docker_steps
 from runbook.services.docker import workload as docker_workload

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from runbook.remote.engine.step import Step
+from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags, FlagSource
-from runbook.services.common.daemon.writing import edits_for, seen_from, unless_refused
+from runbook.services.common.daemon.refusals import unless_refused
+from runbook.services.common.daemon.writing import edits_for
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import configuration
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source

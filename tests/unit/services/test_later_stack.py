@@ -13,7 +13,8 @@ from runbook.operations.backup.znodes.summary import StoredTasks
 from runbook.operations.backup.znodes.tree import parsed
 from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.flags import Flags, ForeignFlags
+from runbook.services.common.daemon.drift import ForeignFlags
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.definitions import differences, dropped_fields, without_fields

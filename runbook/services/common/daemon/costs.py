@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from fnmatch import fnmatchcase
 
@@ -27,6 +27,12 @@ UNLISTED = "change-setting"
 
 INTERRUPT = "interrupt-tasks"
 """The gate before a change that ends running tasks."""
+
+ACTIVATE = "activate-foreign-flags"
+"""The gate before a restart that activates a flag or drop-in which no parameter names."""
+
+DROP = "drop-settings"
+"""The gate before a restart after which a daemon lacks a setting that its process has."""
 
 
 class Cost(Enum):
@@ -340,3 +346,11 @@ def _is_harmless(role: DaemonRole, row: CostRow | None, change: SettingChange) -
     if before == after == default:
         return True
     return row is not None and row.unless is not None and row.unless(before, after)
+
+
+def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
+    """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
+    lines = "".join(f"+foreign {item}\n" for item in foreign)
+    if not lines:
+        return change
+    return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)

@@ -15,6 +15,8 @@ from runbook.facts.processes import Processes
 from runbook.facts.units import NO_UNIT, Unit
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
+from runbook.services.common.daemon.flag_source import FlagSource
+from runbook.services.common.daemon.flags import Flags
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 
@@ -76,3 +78,54 @@ class DaemonPaths(SafePaths):
 
     def _owners(self, host: HostFacts) -> tuple[str, ...]:
         return (*self.owners, (host.value(Unit(self.name)) or NO_UNIT).user)
+
+
+@dataclass(frozen=True)
+class ForeignFlags(FactStep, ReportOnlyStep):
+    """A report of the flags and variables that no parameter names, with their files. Nothing is removed."""
+
+    flags: FlagSource
+    allowed: frozenset[str] = frozenset()
+    known: Flags | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """The flags, if the section has already read them."""
+
+    @property
+    def label(self) -> str:
+        return f"foreign flags of {self.flags.unit}"
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return self.flags.needed_facts
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        flags = self.known or Flags.read(self.flags, host)
+        flags.launch.require_known()
+        effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
+        foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
+        if not foreign:
+            return None
+        summary = "; ".join(f"{flag.masked_word} ({flag.path}; {effect})" for flag, effect in foreign)
+        return Change(
+            f"not in the parameters: {summary}; the runbook leaves it as is (accept it in allowed_flags, or remove it)",
+            "".join(f"+{flag.path}: {flag.masked_word}\n" for flag, _ in foreign),
+            kept=True,
+        )
+
+
+@dataclass(frozen=True)
+class OwnUnit(FactStep, ReportOnlyStep):
+    """A daemon that runs under the expected unit, or not at all. Otherwise the step fails, before a stop or a start."""
+
+    flags: FlagSource
+
+    @property
+    def label(self) -> str:
+        return f"process of {self.flags.unit}"
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return self.flags.needed_facts
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        Flags.read(self.flags, host).require_own_unit()
+        return None

@@ -16,11 +16,8 @@ from functools import cached_property, partial
 
 from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts, Unknown
-from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileTree, IsShellScript, text_of
 from runbook.facts.units import NO_UNIT, Unit
-from runbook.remote.engine.change import Change
-from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.hosts import Hosts
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.costs import Cost, cost_of
@@ -35,13 +32,6 @@ from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.site import HostParameters
 from runbook.site.declared_rules import why_refused
-from runbook.steps.units import ReportOnlyStep
-
-ACTIVATE = "activate-foreign-flags"
-"""The gate before a restart that activates a flag or drop-in which no parameter names."""
-
-DROP = "drop-settings"
-"""The gate before a restart after which a daemon lacks a setting that its process has."""
 
 _SETTINGS = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
 """Variables that configure these daemons without being flags."""
@@ -427,54 +417,3 @@ def _open_files(limits: str) -> str:
     """Return the soft limit of open files in the arguments of `ulimit`; empty if they set none."""
     match = re.search(r"(?:^|\s)-S?n\s*(\d+)", limits)
     return match[1] if match else ""
-
-
-@dataclass(frozen=True)
-class ForeignFlags(FactStep, ReportOnlyStep):
-    """A report of the flags and variables that no parameter names, with their files. Nothing is removed."""
-
-    flags: FlagSource
-    allowed: frozenset[str] = frozenset()
-    known: Flags | None = field(default=None, kw_only=True, compare=False, repr=False)
-    """The flags, if the section has already read them."""
-
-    @property
-    def label(self) -> str:
-        return f"foreign flags of {self.flags.unit}"
-
-    @property
-    def needed_facts(self) -> Sequence[AnyFact]:
-        return self.flags.needed_facts
-
-    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        flags = self.known or Flags.read(self.flags, host)
-        flags.launch.require_known()
-        effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
-        foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
-        if not foreign:
-            return None
-        summary = "; ".join(f"{flag.masked_word} ({flag.path}; {effect})" for flag, effect in foreign)
-        return Change(
-            f"not in the parameters: {summary}; the runbook leaves it as is (accept it in allowed_flags, or remove it)",
-            "".join(f"+{flag.path}: {flag.masked_word}\n" for flag, _ in foreign),
-            kept=True,
-        )
-
-
-@dataclass(frozen=True)
-class OwnUnit(FactStep, ReportOnlyStep):
-    """A daemon that runs under the expected unit, or not at all. Otherwise the step fails, before a stop or a start."""
-
-    flags: FlagSource
-
-    @property
-    def label(self) -> str:
-        return f"process of {self.flags.unit}"
-
-    @property
-    def needed_facts(self) -> Sequence[AnyFact]:
-        return self.flags.needed_facts
-
-    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        Flags.read(self.flags, host).require_own_unit()
-        return None

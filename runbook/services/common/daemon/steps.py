@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook._util.wording import plural
@@ -18,9 +18,16 @@ from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.shell import heredoc, quote
-from runbook.services.common.daemon.costs import Cost, cost_of, with_costs, with_possible_costs
+from runbook.services.common.daemon.costs import (
+    DROP,
+    Cost,
+    activating,
+    cost_of,
+    with_costs,
+    with_possible_costs,
+)
 from runbook.services.common.daemon.flag_source import Edit
-from runbook.services.common.daemon.flags import ACTIVATE, DROP, ZK_FILE, Flags, FlagSource
+from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged
@@ -160,14 +167,6 @@ class PackagedDaemon(Service):
         if is_newer or package_mark(self.package) in pending:
             reasons.append(package_mark(self.package))
         return reasons
-
-
-def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
-    """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
-    lines = "".join(f"+foreign {item}\n" for item in foreign)
-    if not lines:
-        return change
-    return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)
 
 
 @dataclass(frozen=True)

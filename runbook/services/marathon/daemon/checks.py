@@ -25,9 +25,9 @@ from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
+from runbook.services.common.daemon.desired import declared_settings
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
-from runbook.services.common.daemon.writing import declared_settings
 from runbook.services.common.http.client import join_failures
 from runbook.services.common.machines import is_numeric
 from runbook.services.common.zookeeper_session import read_children, session_of

@@ -27,15 +27,16 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
+from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings
+from runbook.services.common.daemon.drift import DaemonPaths, ForeignFlags, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flag_source import Edit
-from runbook.services.common.daemon.flags import Flags, ForeignFlags
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import AsksForCredentials, UrlVariables, url_file, with_digest
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.common.daemon.steps import ConfiguredDaemon
-from runbook.services.common.daemon.writing import declared_settings, edits_for, found_settings, own_settings, write
+from runbook.services.common.daemon.writing import edits_for, write
 from runbook.services.common.daemon.znodes import MARATHON, MESOS, ZnodeFlag
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.versions import version_numbers

@@ -18,8 +18,9 @@ from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
-from runbook.services.common.daemon.flags import Flags, FlagSource, OwnUnit
-from runbook.services.common.daemon.writing import steps_by_host
+from runbook.services.common.daemon.drift import OwnUnit
+from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.sections import if_available, selected_for, unavailable
 from runbook.services.common.systems import with_systemd
 from runbook.services.mesos.chapter import MesosChapter

@@ -15,7 +15,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.writing import RefusedSettings
+from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.sections import check_selected, record_unavailable
 from runbook.services.mesos.chapter import MesosChapter
 from runbook.services.mesos.client import masters_of

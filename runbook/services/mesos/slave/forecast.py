@@ -33,11 +33,12 @@ from runbook.remote.engine.probing import plan_alone
 from runbook.remote.gates.tasks import AffectedTask, TaskListing, app_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.common.daemon.steps import package_mark
-from runbook.services.common.daemon.writing import edits_for, seen_from
+from runbook.services.common.daemon.writing import edits_for
 from runbook.services.common.logs import logged_lines, output_of
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.client import MesosSlave, State

@@ -17,7 +17,7 @@ from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common import logs
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.writing import refusals
+from runbook.services.common.daemon.refusals import refusals
 from runbook.services.mesos.flags import (
     MASTER,
     SLAVE,

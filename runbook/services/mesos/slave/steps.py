@@ -10,10 +10,13 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.costs import INTERRUPT
+from runbook.services.common.daemon.desired import seen_from
+from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flag_source import Edit
-from runbook.services.common.daemon.flags import Flags, OwnUnit
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.refusals import RefusedSettings, unless_refused
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon
-from runbook.services.common.daemon.writing import RefusedSettings, edits_for, seen_from, unless_refused
+from runbook.services.common.daemon.writing import edits_for
 from runbook.services.mesos.configuration import daemon, desired_slave, written
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.master.steps import without_master

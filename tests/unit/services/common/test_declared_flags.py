@@ -19,9 +19,12 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
+from runbook.services.common.daemon.desired import seen_from
+from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flag_source import Edit
-from runbook.services.common.daemon.flags import Flags, ForeignFlags
-from runbook.services.common.daemon.writing import RefusedSettings, edits_for, refusals, seen_from, write
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.refusals import RefusedSettings, refusals
+from runbook.services.common.daemon.writing import edits_for, write
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.daemon.checks import other_settings
 from runbook.services.mesos import steps as mesos

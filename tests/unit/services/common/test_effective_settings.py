@@ -25,10 +25,13 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses
-from runbook.services.common.daemon.flags import DROP, Flags, OwnUnit
+from runbook.services.common.daemon.costs import DROP
+from runbook.services.common.daemon.desired import seen_from
+from runbook.services.common.daemon.drift import OwnUnit
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.launch import LaunchQuery
+from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
-from runbook.services.common.daemon.writing import RefusedSettings, seen_from
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
 from runbook.services.mesos.master.steps import master_service

@@ -9,7 +9,9 @@ import pytest
 
 from runbook.facts.units import ManagerEnvironment
 from runbook.remote.engine.change import Change
-from runbook.services.common.daemon.flags import ACTIVATE, DROP, Flags, FlagSource, ForeignFlags
+from runbook.services.common.daemon.costs import ACTIVATE, DROP
+from runbook.services.common.daemon.drift import ForeignFlags
+from runbook.services.common.daemon.flags import Flags, FlagSource
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source

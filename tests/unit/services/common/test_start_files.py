@@ -7,9 +7,11 @@ from dataclasses import replace
 import pytest
 
 from runbook.facts.units import SystemdVersion
-from runbook.services.common.daemon.flags import ACTIVATE, ZK_FILE, Flags, ForeignFlags
+from runbook.services.common.daemon.costs import ACTIVATE
+from runbook.services.common.daemon.drift import ForeignFlags
+from runbook.services.common.daemon.flags import ZK_FILE, Flags
 from runbook.services.common.daemon.launch import LaunchQuery
-from runbook.services.common.daemon.writing import RefusedSettings
+from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.slave.steps import slave_service

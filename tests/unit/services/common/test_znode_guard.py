@@ -16,8 +16,8 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses, znodes
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
+from runbook.services.common.daemon.refusals import RefusedSettings, steps_by_host
 from runbook.services.common.daemon.spellings import same_znode
-from runbook.services.common.daemon.writing import RefusedSettings, steps_by_host
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.marathon.daemon.checks import Instances

@@ -14,9 +14,9 @@ from runbook.facts.docker import SETTINGS, DaemonHelp
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.docker.declared import WRITTEN
 from runbook.services.docker.settings import declarable
 from runbook.services.docker.steps import configured_service
+from runbook.services.docker.writing import WRITTEN
 from runbook.site import Site
 from tests.support.models.docker import add_container, running_docker, stopped_docker
 from tests.support.models.host import STARTED, ModelHost

@@ -15,7 +15,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
 from runbook.remote.modes import Mode
-from runbook.services.common.daemon.flags import ACTIVATE
+from runbook.services.common.daemon.costs import ACTIVATE
 from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState

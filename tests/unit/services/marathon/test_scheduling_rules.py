@@ -22,6 +22,7 @@ from runbook.facts.logs import JournalLines, LogEnd, LogLines
 from runbook.facts.names import Interfaces, NameAddresses, ResolvedName
 from runbook.findings import Finding
 from runbook.services.common.daemon import addresses, writing
+from runbook.services.common.daemon import desired as daemon_desired
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.http.client import Answer
 from runbook.services.common.machines import MachineReport
@@ -387,8 +388,8 @@ def test_chapter_4_corrects_the_names_that_the_rule_reports(
     host, peer = start(install_marathon(networked(ModelHost()), given), "marathon"), ModelHost()
     peer.given[NameAddresses] = ResolvedName(on_peers) if on_peers else None
     assert bool(model(three(), node1=host, node3=peer).found(instances.flags_of_instance, "node1")) == is_wrong
-    flags = writing.seen_from(SITE, SITE.hosts[0], Flags.read(instances.flag_source(SITE), host.facts()))
-    assert bool(writing.edits_for(writing.own_settings({"hostname": ADDRESSES["node1"]}), flags)) == is_wrong
+    flags = daemon_desired.seen_from(SITE, SITE.hosts[0], Flags.read(instances.flag_source(SITE), host.facts()))
+    assert bool(writing.edits_for(daemon_desired.own_settings({"hostname": ADDRESSES["node1"]}), flags)) == is_wrong
 
     # While node1 leads, node2 cannot forward requests. Only a wrong name lets the restarts go on.
     error = LeaderUnreachable("502", answer=Answer("", 502, {}, b""))

@@ -11,9 +11,9 @@ from runbook.services.zookeeper.config import (
     foreign_properties,
     foreign_settings,
     member_differences,
-    running_differences,
     server_lines,
 )
+from runbook.services.zookeeper.running import running_differences
 from tests.support.recorded.zookeeper import HADOOP, recorded, site
 
 # the format

@@ -11,8 +11,8 @@ from runbook.remote.engine.change import Change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.config import ZooCfg, running_differences
-from runbook.services.zookeeper.running import RunningMember, RunningSettings
+from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.running import RunningMember, RunningSettings, running_differences
 from runbook.services.zookeeper.settings import declarable
 from runbook.services.zookeeper.steps import service, settings
 from tests.support.models.host import STARTED, ModelHost, on_models

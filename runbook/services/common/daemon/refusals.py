@@ -1,0 +1,137 @@
+"""Refuse the settings of a master, a slave or Marathon before any host of its role is changed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from difflib import get_close_matches
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts, Unknown
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fact_step import FactStep
+from runbook.remote.engine.step import Step
+from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.desired import seen_from
+from runbook.services.common.daemon.flag_source import Edit, FlagSource, is_variable
+from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.settings import Setting
+from runbook.services.common.daemon.writing import (
+    edits_for,
+)
+from runbook.services.common.daemon.znodes import refusal_of_cluster
+from runbook.site import HostParameters, Role
+from runbook.steps.units import ReportOnlyStep
+
+
+@dataclass(frozen=True)
+class RefusedSettings(FactStep, ReportOnlyStep):
+    """Settings that are unknown, or cannot be put in force. The step fails, so that those after it are skipped."""
+
+    unit: str
+    message: str
+    hint: str
+
+    @classmethod
+    def because(cls, unit: str, error: StepFailed) -> RefusedSettings:
+        """Return the step that fails with `error`."""
+        return cls(unit, error.message, error.hint or "")
+
+    @property
+    def label(self) -> str:
+        return f"settings of {self.unit}"
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        raise StepFailed(self.message, self.hint)
+
+
+def steps_by_host(
+    source: FlagSource,
+    hosts: Hosts,
+    steps: Callable[[HostParameters, Flags], Sequence[Step]],
+    others: Mapping[Role, FlagSource] | None = None,
+) -> Callable[[HostParameters], Sequence[Step]]:
+    """Read a daemon on these hosts once. Return the function that gives the `steps` of one of them, unless refused.
+
+    `others`: the daemons of other roles that share a znode with it.
+    """
+    read = Flags.ask(source, hosts)
+    refused = refusals(hosts, read, others or {})
+
+    def of_host(host: HostParameters) -> Sequence[Step]:
+        flags = seen_from(hosts.site, host, read[host.name])
+        return unless_refused(flags, lambda: steps(host, flags), refused.get(host.name))
+
+    return of_host
+
+
+def unless_refused(
+    flags: Flags, steps: Callable[[], Sequence[Step]], refusal: StepFailed | None = None
+) -> tuple[Step, ...]:
+    """Return `steps`; or only `RefusedSettings` if the daemon is unknown, there is a `refusal`, or they raise one."""
+    try:
+        flags.require_known()
+        if refusal:
+            raise refusal
+        return tuple(steps())
+    except StepFailed as error:
+        return (RefusedSettings.because(flags.source.unit, error),)
+
+
+def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, FlagSource]) -> dict[str, StepFailed]:
+    """Return why daemons must not be changed, by host name. Declared flags that one host refuses stop all hosts."""
+    read = [host for host in hosts.selected() if host.name in daemons and not daemons[host.name].launch.problem]
+    seen = {host.name: seen_from(hosts.site, host, daemons[host.name]) for host in read}
+    if declaring := [name for name, flags in seen.items() if flags.declared]:
+        answers = hosts.only(*declaring).examine(lambda facts: _refusal_of_declared(facts, seen))
+        for name, answer in answers.items():
+            if answer is not None:
+                message, hint = (str(answer), "check the host") if isinstance(answer, Unknown) else answer
+                return dict.fromkeys(daemons, StepFailed(f"on {name}: {message}", hint))
+    moved = refusal_of_cluster(hosts, daemons, others)
+    return {name: moved for name, flags in daemons.items() if moved and flags.launch.process is None}
+
+
+def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple[str, str | None] | None:
+    """Return the message and the hint if the declared settings cannot be put in force on a host."""
+    flags = daemons[host.name]
+    try:
+        new = {
+            name: setting
+            for name, setting in flags.declared.items()
+            if setting and not is_variable(name) and flags.running_value(name) != setting.value
+        }
+        known = flags.source.switches(host, flags.launch) if new else {}
+        for name, setting in new.items():
+            if known is not None:
+                _require_flag(name, setting, known, flags.source.unit)
+                if not known[name] and (cause := flags.source.objection(host, flags.launch, name, setting.value)):
+                    return f"{setting.origin}: {flags.source.unit} would not start: {cause}", "correct the value"
+        edits = edits_for(flags.declared, flags)
+        if not flags.running and flags.source.role != "mesos_slave":
+            _require_identity_of_others(edits, flags, daemons)
+        if known is None and flags.launch.process:
+            return f"could not ask {flags.source.unit} for its flags: it is not on the PATH", "link it to /usr/sbin"
+    except StepFailed as error:
+        return error.message, error.hint
+    return None
+
+
+def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Mapping[str, Flags]) -> None:
+    """Judge a new or stopped daemon by those that run: it joins their election, and shares their state."""
+    names = {edit.name for edit in edits if flags.holds_state(edit.name)}
+    for other in (other for other in daemons.values() if other.running):
+        changes = other.changes(edits)
+        with_costs(Change(""), flags.source.role, (change for change in changes if change.name in names))
+
+
+def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: str) -> None:
+    if name not in known:
+        hint = "remove it; declare a flag of a later version after the upgrade"
+        if similar := get_close_matches(name, known, 1, cutoff=0.85):  # a less similar flag means something else
+            hint = f"did you mean {similar[0]}? Otherwise {hint}"
+        raise StepFailed(f"{setting.origin}: the installed {unit} has no flag --{name}, and would not start", hint)
+    if known[name] != (setting.value in ("true", "false")):
+        kind, hint = ("a switch", "write true or false") if known[name] else ("no switch", "give it a value")
+        raise StepFailed(f"{setting.origin}: --{name} of {unit} is {kind}", hint)

@@ -1,0 +1,309 @@
+"""Write the settings and the members to zoo.cfg, behind the gates of the restart that will follow."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.fact import AnyFact
+from runbook.remote.engine.change import Change
+from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.settings import Setting, SettingChange
+from runbook.services.common.machines import MachineReport
+from runbook.services.common.precautions import KEEP_QUORUM
+from runbook.services.versions.inventory import zookeeper_jar_version
+from runbook.services.zookeeper.admin_server import AdminServer
+from runbook.services.zookeeper.config import (
+    BOM,
+    DEFAULTS,
+    PropertyLine,
+    ServerLine,
+    ZooCfg,
+    member_differences,
+    natural_lines,
+    parse_settings,
+    same_path,
+)
+from runbook.services.zookeeper.member import ConfigFiles, HostMember, is_directory
+from runbook.services.zookeeper.settings import KEYS_SINCE, versions_with
+from runbook.site import Site
+from runbook.site.errors import did_you_mean
+from runbook.steps import EditedFile
+
+
+@dataclass(frozen=True)
+class Settings(EditedFile):
+    """Settings and members in zoo.cfg. The rest of the file, which belongs to Hadoop's distribution, stays unchanged.
+
+    A line that already has the desired meaning is left alone, even if it is written differently, unless zkServer.sh
+    would misread it: this script reads dataDir and clientPort with sed. A setting that occurs twice is reduced to one
+    line. A `server.N` that is not a member is removed, unless it is an observer. The data directory is never changed,
+    because the member would start without its data. From 3.5 on a dynamic file may contain the members: then they are
+    compared but not changed, because that needs `reconfig`.
+    """
+
+    path: str
+    values: tuple[tuple[str, str], ...]
+    members: tuple[tuple[str, str], ...]
+    data_dir: str
+    client_port: int
+    observer: bool | None = None
+    pid_file: str = ""
+    same_dirs: frozenset[str] = frozenset()
+    """Values of dataDir that resolve to `data_dir` on this host."""
+    keep_servers: bool = False
+    own: str = ""
+    """The line `server.N` of this member, if it is known."""
+    former: str = ""
+    """A line `server.N` that is removed even if it is an observer."""
+    admin_server: AdminServer | None = None
+    machine: MachineReport | None = field(default=None, kw_only=True, repr=False, compare=False)
+    declared: DeclaredKeys | None = field(default=None, kw_only=True)
+    """The `settings` of the parameters. Those that have a value are among `values`."""
+    defers: bool = field(default=False, kw_only=True)
+    """Only judge the `declared` settings of a running member. They are written with its restart."""
+
+    @property
+    def label(self) -> str:
+        return f"lines in {self.path}"
+
+    @property
+    def needed_facts(self) -> Sequence[AnyFact]:
+        return (*super().needed_facts, *(self.admin_server.needed_facts if self.admin_server else ()))
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        present, files = host.value(self._file), ConfigFiles(host, self.path, self.pid_file)
+        if present is not None and present.kind != "file":
+            self.present(host)  # raises
+        config = ZooCfg.parse(present.data.removeprefix(BOM.encode("latin-1")) if present else b"")
+        step = replace(
+            self,
+            same_dirs=self._same_dirs(config.values.get("dataDir"), files),
+            machine=files.joined(dict(self.members).values()).machine,
+        )
+        if self.admin_server:
+            upcoming = self.declared.applied_to(config) if self.declared else config
+            step = replace(step, values=(*self.values, *self.admin_server.settings(upcoming, host).items()))
+        if config.dynamic_file is not None:
+            step = step._without_members(config, files.dynamic)
+        elif config.groups:
+            self._check_groups(config)
+        step = step._without_found(host, present.data if present else b"", config)
+        edit = step._edit(host, pending, config)
+        if self.declared is None:
+            return edit
+        edit = self.declared.judged(edit, config, host)
+        if self.defers and HostMember(self.declared.site, host).process is not None:
+            own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
+            return replace(step, values=own, declared=None)._edit(host, pending, config)
+        return edit
+
+    def _without_found(self, host: HostFacts, content: bytes, config: ZooCfg) -> Settings:
+        """Return the step without the keys that stay as found: left to ZooKeeper's default, or written another way."""
+        text = content.decode("latin-1").removeprefix(BOM)
+        right = self._right(text, dict((*self.values, *self.members)))
+
+        def stays(key: str, value: str) -> bool:
+            if not content or key in right or config.values.get(key, value) != value:
+                return False
+            if key in ("initLimit", "syncLimit") and key not in config.values and len(self.members) > 1:
+                return False  # an ensemble does not start without them (QuorumPeerConfig)
+            current = "repeated or in another spelling" if key in config.values else "not set"
+            return host.as_found.accepts_instead(f"zoo.cfg: {key}", current, value)
+
+        step = replace(self, values=tuple(pair for pair in self.values if not stays(*pair)))
+        if len(self.members) == 1 and not config.servers and stays(*self.members[0]):
+            return replace(step, members=())
+        return step
+
+    def _right(self, text: str, desired: Mapping[str, str]) -> set[str]:
+        """Return the keys that occur once, with the desired meaning."""
+        lines, settings, right = natural_lines(text), tuple(parse_settings(text)), set()
+        for key, value in desired.items():
+            match [setting for setting in settings if setting.key == key]:
+                case [setting] if self._is_right(setting, value, "".join(lines[setting.first : setting.end])):
+                    right.add(key)
+        return right
+
+    def _edit(self, host: HostFacts, pending: frozenset[str], config: ZooCfg) -> Change | None:
+        """Plan the edit of the file. Going back to another list of members could split the ensemble."""
+        edit = super().plan_on(host, pending)
+        if edit is not None and edit.content is not None and ZooCfg.parse(edit.content).servers != config.servers:
+            return replace(edit, irreversible="the list of members changes")
+        return edit
+
+    def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:
+        """Return a set with the current value of dataDir if it can stay, or an empty set if it must be rewritten.
+
+        Raises StepFailed if dataDir is not the desired directory.
+        """
+        if value is None:
+            return frozenset()
+        if value == self.data_dir:
+            return frozenset({value})
+        resolved, desired = files.resolved(value, self.data_dir)
+        known = value and resolved and desired
+        if resolved == desired if known else same_path(value, self.data_dir):
+            # a relative path depends on where ZooKeeper is started, so it is replaced
+            return frozenset({value} if value.startswith("/") else ())
+        directory = resolved if known else posixpath.normpath(value)
+        raise StepFailed(
+            f"{self.path} has dataDir={value}, expected {self.data_dir}, which does not contain the member's data",
+            f"set zookeeper.data_dir to {directory}; or stop ZooKeeper, move the directory and correct zoo.cfg: "
+            f"{KEEP_QUORUM}",
+        )
+
+    def _without_members(self, config: ZooCfg, dynamic: ZooCfg | None) -> Settings:
+        """Return the step for a zoo.cfg with a dynamic file. Raises StepFailed if its members are not the desired
+        ones."""
+        file = config.dynamic_file
+        if beside := ", ".join(sorted({*config.servers, *config.groups})):
+            raise StepFailed(
+                f"{self.path} has {beside} beside dynamicConfigFile={file}: from 3.5 on ZooKeeper does not "
+                "start with both",
+                f"remove {beside} from it; or, if ZooKeeper is 3.4, remove dynamicConfigFile",
+            )
+        if dynamic is None:
+            raise StepFailed(
+                f"{self.path} names dynamicConfigFile={file}, which cannot be read",
+                "restore that file, or move the list of members to zoo.cfg and remove dynamicConfigFile",
+            )
+        differences = member_differences(dynamic.servers, dict(self.members), self.client_port, self.machine)
+        if differences:
+            text = "; ".join(
+                f"{key} is {value or 'missing'}, expected {desired or 'none'}"
+                for key, (value, desired) in differences.items()
+            )
+            raise StepFailed(
+                f"{file}: {text}. ZooKeeper itself writes this file: nothing was changed",
+                "correct the parameters; or change the members while ZooKeeper runs (reconfigEnabled=true, as its "
+                "superuser): zkCli.sh reconfig -add 'server.N=HOST:2888:3888;2181', or -remove N",
+            )
+        # ZooKeeper removes clientPort from zoo.cfg if the member's own line has it.
+        servers = [ServerLine.parse(value) for key, value in dynamic.servers.items() if self.own in ("", key)]
+        values = self.values
+        if "clientPort" not in config.values and all(server and server.client_port for server in servers):
+            values = tuple(pair for pair in values if pair[0] != "clientPort")
+        return replace(self, values=values, members=(), observer=None, keep_servers=True)
+
+    def _check_groups(self, config: ZooCfg) -> None:
+        """Raise StepFailed if the groups of zoo.cfg do not match the members: ZooKeeper would not start."""
+        grouped = {
+            member for key, value in config.groups.items() if key.startswith("group") for member in value.split(":")
+        }
+        voters = {key.removeprefix("server.") for key, value in self.members if not value.endswith(":observer")}
+        if grouped and grouped != voters:
+            raise StepFailed(
+                f"{self.path}: the lines group.N contain the members {', '.join(sorted(grouped))}, expected "
+                f"{', '.join(sorted(voters))}",
+                "correct group.N and weight.N on every member by hand, so that each voter is in one group; then run "
+                "this again",
+            )
+
+    def _edited(self, before: bytes) -> bytes:
+        text = before.decode("latin-1").removeprefix(BOM)
+        lines, settings = natural_lines(text), tuple(parse_settings(text))
+        desired = dict((*self.values, *self.members, *((("peerType", "observer"),) if self.observer else ())))
+        current = {key: [setting for setting in settings if setting.key == key] for key in desired}
+        right = self._right(text, desired)
+        unwanted = [setting for setting in settings if self._is_unwanted(setting)]
+        if right == desired.keys() and not unwanted and not before.startswith(BOM.encode("latin-1")):
+            return before
+        # If the file must be written anyway, keep only values with the desired meaning but another spelling.
+        kept = {key for key in right if current[key][0].value != desired[key]}
+        rewritten = [setting for key in desired if key not in kept for setting in current[key]]
+        for setting in (*unwanted, *rewritten):
+            lines[setting.first : setting.end] = [""] * (setting.end - setting.first)
+        appended = ""
+        for key, value in desired.items():
+            if current[key] and key not in kept:
+                lines[current[key][0].first] = f"{key}={value}\n"
+            elif not current[key]:
+                appended += f"{key}={value}\n"
+        after = "".join(lines)
+        if appended and after and not after.endswith(("\n", "\r")):
+            after += "\n"
+        return (after + appended).encode("latin-1")
+
+    def _is_unwanted(self, setting: PropertyLine) -> bool:
+        """Return whether to remove a setting: one declared as null, a stray voter, or `peerType` of an observer."""
+        if self.declared and setting.key in self.declared.values:
+            return self.declared.values[setting.key] is None and setting.key not in dict(self.values)
+        if setting.key == "peerType":
+            return self.observer is False and setting.value.lower() == "observer"
+        if self.keep_servers or setting.key in dict(self.members) or not re.fullmatch(r"server\.\d+", setting.key):
+            return False
+        server = ServerLine.parse(setting.value)
+        return server is None or not server.observer or setting.key == self.former
+
+    def _is_right(self, setting: PropertyLine, value: str, line: str) -> bool:
+        """Return whether a setting has the desired value, for ZooKeeper and for zkServer.sh."""
+        if setting.key in ("dataDir", "clientPort"):
+            read_by_script = re.sub(".*=", "", line.removesuffix("\n"))
+            return read_by_script == setting.value and setting.value in (value, *self.same_dirs)
+        if setting.key in dict(self.members):
+            server = ServerLine.parse(setting.value)
+            return server is not None and server.means(value, self.client_port, self.machine)
+        return setting.value == value
+
+
+@dataclass(frozen=True)
+class DeclaredKeys:
+    """The `settings` of one member. None: the key must not be set."""
+
+    site: Site = field(repr=False, compare=False)
+    values: Mapping[str, str | None]
+
+    def applied_to(self, config: ZooCfg) -> ZooCfg:
+        """Return the settings that a zoo.cfg has once these are written."""
+        values = {**config.values, **self.values}
+        return ZooCfg("".join(f"{key}={value}\n" for key, value in values.items() if value is not None))
+
+    def changed(self, config: ZooCfg) -> dict[str, str | None]:
+        """Return those that a zoo.cfg does not have yet."""
+        return {key: value for key, value in self.values.items() if config.values.get(key) != value}
+
+    def judged(self, edit: Change | None, config: ZooCfg, host: HostFacts) -> Change | None:
+        """Return the edit of a zoo.cfg behind the gates of the restart that will follow.
+
+        They are asked here, because any start activates the file. Raises StepFailed for a key that the member does not
+        read, or with which it would lose its data.
+        """
+        changed = self.changed(config)
+        for key in (key for key, value in self.values.items() if value is not None):
+            if versions_with(key) is None:
+                hint = did_you_mean(key, " ".join(KEYS_SINCE.values()).split()) or "remove it from `settings`"
+                raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
+        if edit is None or not changed:
+            return edit
+        member = HostMember(self.site, host)
+        has_run = member.process is not None or is_directory(host, f"{member.data_dir}/version-2")
+        self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
+        if not has_run:
+            return edit
+        defaults = {**DEFAULTS, "dataLogDir": member.data_dir}
+        changes = []
+        for key, value in changed.items():
+            before, after = config.values.get(key) or defaults.get(key), value or defaults.get(key)
+            if not (before and after and same_path(before, after)):
+                old = Setting(before, member.files.path) if before else None
+                changes.append(SettingChange(key, old, Setting(after, "settings") if after else None))
+        return with_costs(edit, "zookeeper", changes)
+
+    def _require_version(self, keys: list[str], host: HostFacts, has_run: bool) -> None:
+        zookeeper = self.site.zookeeper
+        for key in keys:
+            versions = versions_with(key)
+            if versions is None or not versions.first:
+                continue
+            version = zookeeper_jar_version(host, zookeeper.home) or zookeeper.version
+            if version and version not in versions:
+                message = f"ZooKeeper {version} has no setting {key}, and would ignore it: it needs {versions}"
+                raise StepFailed(message, "remove it from `settings`")
+            if not version and has_run:
+                message = f"{key} needs ZooKeeper {versions}, and no jar in {zookeeper.home} shows the version"
+                raise StepFailed(message, "set zookeeper.version")
