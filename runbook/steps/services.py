@@ -121,9 +121,13 @@ class _Guarded(FactStateStep, DaemonStep, Restartable):
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         change = super().plan_on(host, pending)
-        if change and self.irreversible:
+        if change is None:
+            return None
+        if self.irreversible:
             change = replace(change, irreversible=self.irreversible)
-        return replace(change, observed="\n".join(sorted(pending))) if change and self.guard else change
+        if self.guard:  # it reads these with `pending_paths`
+            change = replace(change, observed="\n".join(sorted(pending)))
+        return change
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.guard(host, change) if self.guard else ()
@@ -255,29 +259,40 @@ class Service(_Guarded):
         return {"enabled": (enablement or "no", desired)}
 
     def change(self, differences: Differences) -> Change:
-        actions = []
-        if "enabled" in differences:
-            if differences["enabled"][0] == _UNTIL_BOOT:
-                actions.append("disable --runtime")
-            actions.append("enable" if self.enabled else "disable")
-        if "state" in differences:
-            # After a crash, only `restart` ends systemd's wait before the next start. Otherwise `start` is better: it
-            # does nothing if someone has started the service meanwhile.
-            crashed = "auto-restart" in differences["state"][0]
-            actions.append("stop" if not self.running else "restart" if crashed else "start")
-        elif differences.keys() - {"enabled"}:
-            actions.append("restart")
-        ends = "stop" in actions or ("restart" in actions and "state" not in differences)
-        gated = ends or (self.gates_start and "state" in differences)
-        return Change(
-            ", ".join(actions if ends else [action.replace("restart", "start") for action in actions]),
-            before_after(differences),
-            actions=tuple(actions),
-            gate=self.gate if gated else None,
-            consequence=self.consequence if gated else "",
-            listings=self.listings,
-            after_crash="restart" in actions and not ends,
+        actions = [*self._enablement_actions(differences), *self._process_actions(differences)]
+        is_start = self.running and "state" in differences
+        after_crash = is_start and "restart" in actions
+        summary = ", ".join(actions)
+        if after_crash:
+            summary = summary.replace("restart", "start")
+        change = Change(
+            summary, before_after(differences), actions=tuple(actions), listings=self.listings, after_crash=after_crash
         )
+        needs_gate = self.gates_start if is_start else interrupts(change)
+        if needs_gate:
+            return replace(change, gate=self.gate, consequence=self.consequence)
+        return change
+
+    def _enablement_actions(self, differences: Differences) -> list[str]:
+        if "enabled" not in differences:
+            return []
+        current, _ = differences["enabled"]
+        action = "enable" if self.enabled else "disable"
+        if current == _UNTIL_BOOT:
+            return ["disable --runtime", action]
+        return [action]
+
+    def _process_actions(self, differences: Differences) -> list[str]:
+        if differences.keys() <= {"enabled"}:
+            return []
+        if "state" not in differences:  # it runs, but not as configured
+            return ["restart"]
+        if not self.running:
+            return ["stop"]
+        current, _ = differences["state"]
+        if "auto-restart" in current:  # after a crash, only `restart` ends systemd's wait before the next start
+            return ["restart"]
+        return ["start"]  # it does nothing if someone has started the service meanwhile
 
     def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         """Return how the process runs and how it would run after a restart, if they differ.
@@ -290,7 +305,8 @@ class Service(_Guarded):
         """Return the files that changed, or will change, after the service started."""
         if not self.restart_if_newer:
             return []
-        unit, started = self.unit_on(host), self.started_on(host)
+        unit = self.unit_on(host)
+        started = self.started_on(host)
         if started is None:
             started = host.need(Clock()).booted + unit.active_since
         changed = newer(self.name, host, started, pending, self.restart_if_newer)
@@ -319,7 +335,9 @@ class Service(_Guarded):
         """The gate is asked again only if the consequence is no longer the one that was approved."""
         runs = bool(self.read_daemon(host).instance)
         change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
-        if self.gate and (runs or self.gates_start) and self._request.plan != former.details.get("approved"):
+        needs_gate = runs or self.gates_start
+        is_approved = self._request.plan == former.details.get("approved")
+        if self.gate and needs_gate and not is_approved:
             return change.with_gate(self.gate, self.consequence).listing(*self.listings)
         return change
 

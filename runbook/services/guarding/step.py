@@ -77,8 +77,9 @@ class JudgedStep(Restartable):
         return self.step.probe()
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        change, self._judged = plan_step(self.step, host, pending), None
-        if change is None or change.kept or (change.actions and _HARMLESS.issuperset(change.actions)):
+        change = plan_step(self.step, host, pending)
+        self._judged = None
+        if change is None or _is_harmless(change):
             return change
         if self.refusal:
             raise StepFailed(*self.refusal)
@@ -86,17 +87,23 @@ class JudgedStep(Restartable):
             if not _is_installed(self.step, host):
                 return change
             change = change.with_gate(UPGRADE, change.summary)
+
+        judged = self._ask_judge(change, host, pending)
+        self._judged = judged
+        if judged.chosen and judged.chosen != change.chosen:  # the step must install the version that was judged
+            change = plan_step(self.step.with_choice(judged.chosen), host, pending) or change
+        change = replace(change, irreversible=change.irreversible or judged.irreversible)
+        return _with_gates_of(judged, change)
+
+    def _ask_judge(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
+        """Return the same change as the daemon's chapter plans it. Raises StepFailed if that would do less."""
         judged = plan_alone(self.judge, host, pending | {_REQUEST})
-        if judged is None or judged.kept or (interrupts(change) and not interrupts(judged)):
+        if judged is None or not _covers(judged, change):
             raise StepFailed(
                 f"cannot tell whether it is safe to {change.summary}: '{self.judge.label}' is in another state",
                 "plan the daemon's chapter; if this is no daemon of the cluster, pass has_guards=True",
             )
-        self._judged = judged
-        if judged.chosen != change.chosen and judged.chosen:  # the step must install the version that was judged
-            change = plan_step(self.step.with_choice(judged.chosen), host, pending) or change
-        change = replace(change, irreversible=change.irreversible or judged.irreversible)
-        return _with_gates_of(judged, change)
+        return judged
 
     def plan_ahead_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         # A setting that is left behind by a refusal would take effect at the daemon's next crash.
@@ -128,7 +135,8 @@ class JudgedStep(Restartable):
         return self.step
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
-        own, judge = self._daemon.read_daemon(host), as_daemon(self.judge)
+        own = self._daemon.read_daemon(host)
+        judge = as_daemon(self.judge)
         if judge is None:
             return own
         judged = judge.read_daemon(host)
@@ -150,9 +158,25 @@ class JudgedStep(Restartable):
         return (self.prelude if self._judged else "") + self.step.script(change)
 
 
+def _is_harmless(change: Change) -> bool:
+    """Return whether a change leaves the daemon's process alone."""
+    if change.kept:
+        return True
+    return bool(change.actions) and _HARMLESS.issuperset(change.actions)
+
+
+def _covers(judged: Change, change: Change) -> bool:
+    """Return whether the guards of `judged` are enough for `change`. Those of a start do not allow a stop."""
+    if judged.kept:
+        return False
+    return interrupts(judged) or not interrupts(change)
+
+
 def _with_gates_of(judged: Change, change: Change) -> Change:
-    for position, gate in enumerate(judged.gates):
-        change = change.with_gate(gate, "" if position else judged.consequence)
+    consequence = judged.consequence
+    for gate in judged.gates:
+        change = change.with_gate(gate, consequence)
+        consequence = ""  # one text describes all the gates
     return change.covering(*judged.covered_gates).listing(*judged.listings)
 
 
