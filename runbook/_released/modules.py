@@ -116,6 +116,7 @@ SPLIT = {
     f"{_MESOS}.checks": _below(_MESOS, "master.checks slave.checks"),
     f"{_MESOS}.guards": _below(_MESOS, "master.guards slave.guards"),
     f"{_MESOS}.steps": _below(_MESOS, "master.steps slave.steps"),
+    f"{_MESOS}.slave.forecast": _below(_MESOS, "slave.effect slave.registration"),
     f"{_MESOS}.slave.reset": _below(_MESOS, "steps"),
     f"{_MESOS}.slave.rolling": _below(_MESOS, "slave.steps slave.checks slave.offers"),
 }

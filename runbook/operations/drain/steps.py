@@ -21,7 +21,7 @@ from runbook.services.marathon.apps.deployments import NamedAppStep, ScaledApp
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.flags import SLAVE
-from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.reset import describe_loss
 from runbook.services.mesos.slave.steps import gated
 from runbook.steps import Service

@@ -19,7 +19,7 @@ from runbook.remote.modes import Mode
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.effect import Forecast
 from runbook.site import Site
 from runbook.steps import Absent, File
 from tests.support.models.host import on_models

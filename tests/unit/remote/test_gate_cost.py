@@ -18,7 +18,7 @@ from runbook.remote.gates.request import GateAnswer, GateRequest
 from runbook.remote.gates.tasks import app_of, without_listings
 from runbook.services.docker.workload import Workload
 from runbook.services.mesos.model import TaskRecord
-from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.steps import gated
 from runbook.steps import Service
 

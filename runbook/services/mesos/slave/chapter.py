@@ -22,7 +22,7 @@ from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE, directories
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.log_lines import REGISTRATION
-from runbook.services.mesos.slave import checks, forecast, offers, rolling
+from runbook.services.mesos.slave import checks, effect, forecast, offers, rolling
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.reset import EndLeftoverTasks
 from runbook.services.mesos.tables import slaves_table
@@ -39,7 +39,7 @@ class MesosSlaves(MesosChapter):
     title = "mesos-slave"
     needs = ("mesos_slave",)
     program = SLAVE
-    _foreseen: Mapping[str, forecast.Forecast] | None = None
+    _foreseen: Mapping[str, effect.Forecast] | None = None
 
     @section("3.1", "Install")
     def install(self) -> ApplyResult:
@@ -59,7 +59,7 @@ class MesosSlaves(MesosChapter):
     def foresee(self) -> Table:
         """Return what the new settings will do to each slave: nothing, a restart, a first registration, or a reset."""
         self._foreseen = forecast.forecasts(self.site, self.members.managed())
-        return forecast.table(self._foreseen.values())
+        return effect.table(self._foreseen.values())
 
     @section("3.2", "Configure and start, one slave at a time")
     def start(self) -> ApplyResult:
@@ -69,9 +69,16 @@ class MesosSlaves(MesosChapter):
         tasks that will be lost, before anything on the host is changed. The next host follows when the slave is
         registered and its tasks still run. Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        foreseen, self._foreseen = self._foreseen, None
-        is_recent = is_batch() and self._called[-2:-1] == ["3.2 forecast"]  # a person may wait between two cells
-        return rolling.roll_out(self.site, self.members, recent=foreseen if is_recent else None)
+        return rolling.roll_out(self.site, self.members, recent=self._take_recent_forecasts())
+
+    def _take_recent_forecasts(self) -> Mapping[str, effect.Forecast] | None:
+        """Return the forecasts of `foresee` if it has just run. They are used at most once."""
+        foreseen = self._foreseen
+        self._foreseen = None
+        if not is_batch():  # a person may wait between two cells
+            return None
+        follows_forecast = self._called[-2:-1] == ["3.2 forecast"]
+        return foreseen if follows_forecast else None
 
     @section("3.2 registration", "Every slave is registered")
     def registered(self) -> CheckResult:

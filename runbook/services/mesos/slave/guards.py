@@ -14,7 +14,8 @@ from runbook.services.common.daemon.costs import INTERRUPT
 from runbook.services.mesos.configuration import HostSettings, settings_in_place
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.forecast import Forecast, forecasts
+from runbook.services.mesos.slave.effect import Forecast
+from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.mesos.slave.reset import RESET, describe_loss, latest_path
 from runbook.site import Site
 from runbook.steps.services import pending_paths, starts
@@ -39,7 +40,9 @@ class SlaveGuard:
     observe: Observer | None = None
 
     def __call__(self, host: str, change: Change) -> Sequence[Precondition]:
-        if not starts(change) or change.is_rollback:  # the former settings are those of its registration
+        if not starts(change):
+            return ()
+        if change.is_rollback:  # the former settings are those of its registration
             return ()
         has_settings = partial(settings_in_place, self.site, self.hosts, host, self.settings, change, SLAVE)
         return (
@@ -63,9 +66,11 @@ class SlaveGuard:
         if forecast.abandons_tasks and RESET not in change.gates:
             text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
             return CheckOutcome(False, text, hint=ask_for_reset, final=True)
-        if forecast.interruption() and {INTERRUPT, RESET}.isdisjoint(change.gates):
+        interruption = forecast.interruption()
+        has_task_gate = INTERRUPT in change.gates or RESET in change.gates
+        if interruption and not has_task_gate:
             hint = "apply section 3.2, which asks whether these tasks may end"
-            return CheckOutcome(False, forecast.interruption(), hint=hint, final=True)
+            return CheckOutcome(False, interruption, hint=hint, final=True)
         if self.observe is not None:
             self.observe(forecast)
         return CheckOutcome(True, "no known setting differs from its registration")

@@ -76,24 +76,34 @@ class ResetSlaveMetadata(FactStep):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if registered_id(host, self.work_dir) != self.slave_id:
             return None
-        diff = "".join(
-            f"-{difference.what}: {difference.stored or '(none)'}\n"
-            f"+{difference.what}: {difference.desired or '(none)'}\n"
-            for difference in self.differences
-        )
-        loss, listings = describe_loss(self.tasks), self.listings
-        if self.tasks is None and (executors := MesosWorkload.read(host).running(self.slave_id)):
-            loss += f"; the host runs {', '.join(executors)}"
-            listings = MesosWorkload.read(host).listings(self.slave_id)
+        loss = describe_loss(self.tasks)
+        listings = self.listings
+        if self.tasks is not None:
+            summary = f"reset: {plural(len(self.tasks), 'task')} lost"
+        else:
+            summary = "reset: unknown tasks lost"
+            workload = MesosWorkload.read(host)
+            if executors := workload.running(self.slave_id):
+                loss += f"; the host runs {', '.join(executors)}"
+                listings = workload.listings(self.slave_id)
         return Change(
-            f"reset: {'unknown tasks' if self.tasks is None else plural(len(self.tasks), 'task')} lost",
-            f"{diff}-{self.path} -> {self.slave_id}\n" + "".join(f"-task {task}\n" for task in self.tasks or ()),
+            summary,
+            self._diff(),
             observed=self.slave_id,
             lists_tasks=True,
             listings=listings,
             gate=RESET,
             consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
         )
+
+    def _diff(self) -> str:
+        lines = []
+        for difference in self.differences:
+            lines.append(f"-{difference.what}: {difference.stored or '(none)'}\n")
+            lines.append(f"+{difference.what}: {difference.desired or '(none)'}\n")
+        lines.append(f"-{self.path} -> {self.slave_id}\n")
+        lines.extend(f"-task {task}\n" for task in self.tasks or ())
+        return "".join(lines)
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.requires
@@ -146,7 +156,8 @@ class EndLeftoverTasks(FactStep):
         actions = []
         for executor in executors:
             actions += [f"{pid}:{executor.slave_id}" for pid in executor.pids]
-            actions += [executor.container] if executor.container else []
+            if executor.container:
+                actions.append(executor.container)
         return Change(
             f"end {plural(len({left.executor for left in executors}), 'executor')}",
             "".join(f"-{executor}\n" for executor in executors),
@@ -202,12 +213,20 @@ class EndSlaveTasks(EndLeftoverTasks):
         change = super().plan_on(host, pending)
         executors = list(self.leftovers_on(host))
         doomed = [_names(executors)] if change else []
-        is_registered = self.slave_id and registered_id(host, self.work_dirs[0]) == self.slave_id
-        if is_registered and (host.value(Unit(SLAVE)) or NO_UNIT).active in _TAKES_TASKS:
+        if self._may_get_tasks(host):
             change = change or Change("stop the slave", gate=RESET)
             doomed.append("tasks that Mesos starts there until the slave has stopped")
+        if change is None:
+            return None
         consequence = f"these are ended before the slave registers again: {', and '.join(doomed)}"
-        return change and replace(change, consequence=consequence, lists_tasks=True, listings=listings_of(executors))
+        return replace(change, consequence=consequence, lists_tasks=True, listings=listings_of(executors))
+
+    def _may_get_tasks(self, host: HostFacts) -> bool:
+        """Return whether the slave still runs under the registration that is about to be reset."""
+        if not self.slave_id or registered_id(host, self.work_dirs[0]) != self.slave_id:
+            return False
+        unit = host.value(Unit(SLAVE)) or NO_UNIT
+        return unit.active in _TAKES_TASKS
 
     def script(self, change: Change) -> str:
         script = f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"

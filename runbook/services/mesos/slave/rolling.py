@@ -28,7 +28,8 @@ from runbook.services.mesos.flags import (
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.slave.checks import Registrations, registration
-from runbook.services.mesos.slave.forecast import ENDED_TASKS, Forecast, forecasts
+from runbook.services.mesos.slave.effect import Forecast
+from runbook.services.mesos.slave.forecast import ENDED_TASKS, forecasts
 from runbook.services.mesos.slave.steps import start_steps
 from runbook.services.mesos.slave.tasks import ended_tasks
 from runbook.site import HostParameters, Site
@@ -48,21 +49,26 @@ def roll_out(
     `recent`: forecasts of these hosts that were just made. Only `verify` uses them, which approves nothing.
     Raises ApplyFailed, CheckFailed and GateRefused, each with the results of all hosts.
     """
-    first = dict(recent) if recent and hosts.mode is Mode.VERIFY else forecasts(site, hosts)
-    source = flag_source(SLAVE, site)
-    daemons = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in first.items()}
-    refused = refusals(hosts, daemons, {"mesos_master": flag_source(MASTER, site)})
-    rollout = RollingSlaves(site, hosts, first, destroying(first), upgrade=upgrade, refused=refused)
+    if hosts.mode is not Mode.VERIFY:  # an approval must rest on a new forecast
+        recent = None
+    expected = dict(recent or forecasts(site, hosts))
+    refused = _refused_slaves(site, hosts, expected)
+    slaves = RollingSlaves(site, hosts, expected, destructive=destroying(expected), upgrade=upgrade, refused=refused)
     return hosts.rolling(
-        rollout.steps,
-        until=rollout.is_back,
-        all_well=lambda earlier: Registrations.ask(site).registered(
-            [host.name for host in earlier], or_deactivated=True
-        ),
+        slaves.steps,
+        until=slaves.is_back,
+        all_well=slaves.are_registered,
         name="service mesos-slave start",
-        works=rollout.works,
+        works=slaves.works,
         rollback_after=partial(rollback_after, site),
     )
+
+
+def _refused_slaves(site: Site, hosts: Hosts, expected: Mapping[str, Forecast]) -> Mapping[str, StepFailed]:
+    """Return why a slave must not be changed, by host name, from the flags that the forecasts have read."""
+    source = flag_source(SLAVE, site)
+    flags = {name: forecast.flags or Flags.unread(source, forecast.problem) for name, forecast in expected.items()}
+    return refusals(hosts, flags, {"mesos_master": flag_source(MASTER, site)})
 
 
 def rollback_after(site: Site) -> float:
@@ -86,11 +92,16 @@ def destroying(expected: Mapping[str, Forecast]) -> bool:
 
 @dataclass
 class RollingSlaves:
-    """One rolling change of slaves.
+    """One rolling change of slaves: what `Hosts.rolling` calls for each host.
 
-    `unused`: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
-    `destructive`: whether restarts are known to end tasks. `restarted`: the forecast of each slave just before its
-    restart, and the ids of the tasks that its gate named. `refused`: the result of `refusals`.
+    It applies the `steps` of a host, waits until the slave `is_back`, and continues while the earlier slaves
+    `are_registered`. A slave is rolled back unless it `works`.
+
+    unused: the forecasts that were made for all hosts at once; each serves for the first plan of its host.
+    destructive: whether restarts are known to end tasks.
+    restarted: the forecast of each slave just before its restart, and the ids of the tasks that its gate named.
+    upgrade: whether each host first gets the package of the parameters.
+    refused: why a slave must not be changed, by host name.
     """
 
     site: Site
@@ -103,29 +114,49 @@ class RollingSlaves:
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
         """Return the steps of a host, according to its current state."""
-        forecast = self.unused.get(host.name)
-        if self.hosts.targets.include(host.name):
-            forecast = self.unused.pop(host.name, None)
-        forecast = forecast or forecasts(self.site, self.hosts.only(host.name))[host.name]
-        named = {task.id for task in forecast.endangered(self.destructive)}
+        forecast = self._take_forecast(host.name)
+        named_at_gate = {task.id for task in forecast.endangered(self.destructive)}
         return start_steps(
             self.site,
             host,
             forecast,
             self.hosts.mode,
             hosts=self.hosts,
-            observe=lambda last: self.restarted.update({last.host: (last, named)}),
+            observe=partial(self._note_restart, named_at_gate),
             destructive=self.destructive,
             upgrade=self.upgrade,
             refusal=self.refused.get(host.name),
         )
 
+    def _take_forecast(self, host: str) -> Forecast:
+        """Return the unused forecast of a host, or else a new one."""
+        if host not in self.unused:
+            return forecasts(self.site, self.hosts.only(host))[host]
+        if not self.hosts.targets.include(host):  # this run does not change it, so its forecast stays valid
+            return self.unused[host]
+        return self.unused.pop(host)
+
+    def _note_restart(self, named_at_gate: set[str], before: Forecast) -> None:
+        """Keep the forecast that `SlaveGuard` makes just before a restart, for `is_back`."""
+        self.restarted[before.host] = (before, named_at_gate)
+
+    def are_registered(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
+        """Check that the leader lists the slaves of these hosts."""
+        return Registrations.ask(self.site).registered([host.name for host in hosts], or_deactivated=True)
+
     def is_back(self, host: HostParameters) -> CheckOutcome:
         """Check that a slave is registered, and that its restart has ended no task without an approval."""
-        outcome = registration(self.hosts.only(host.name), or_deactivated=True)
-        before, named = self.restarted.get(host.name, (Forecast(host.name), set()))
-        if not outcome.holds or not before.live:
-            return outcome
+        registered = registration(self.hosts.only(host.name), or_deactivated=True)
+        if not registered.holds or host.name not in self.restarted:
+            return registered
+        return self._check_tasks(host, registered)
+
+    def _check_tasks(self, host: HostParameters, registered: CheckOutcome) -> CheckOutcome:
+        """Look for the tasks from before the restart in the log of the slave and in the list of the leader."""
+        before, named_at_gate = self.restarted[host.name]
+        if not before.live:
+            return registered
+
         program = self.site.mesos.slave_program
         log_dir = directories(self.site, SLAVE, "log_dir")
         read = partial(logs.logged_lines, directory=log_dir, program=program, patterns=[DESTROYED])
@@ -135,16 +166,20 @@ class RollingSlaves:
         if lines is None:
             return CheckOutcome(False, f"could not read the log of {program}: it does not exist yet")
         destroyed = DESTROYED.findall("\n".join(lines))
+
         registrations = Registrations.ask(self.site)
         if registrations.cluster is None or host.name not in registrations.slaves:
             return registrations.registered([host.name])
         ended = ended_tasks(before.live, registrations.cluster, destroyed)
         self._remember(before, ended)
+
         if not ended:
-            return replace(outcome, text=f"{outcome.text}; none of its {plural(len(before.live), 'task')} was lost")
+            text = f"{registered.text}; none of its {plural(len(before.live), 'task')} was lost"
+            return replace(registered, text=text)
+        were_approved = all(task.id in named_at_gate for task in ended)
         text = f"the restart of its slave ended {plural(len(ended), 'task')}: {'; '.join(map(str, ended))}"
         hint = f"read the log of {program} there; drain the other slaves before their restarts (drain_slaves)"
-        return CheckOutcome(all(task.id in named for task in ended), text, hint=hint, final=True)
+        return CheckOutcome(were_approved, text, hint=hint, final=True)
 
     def works(self, host: HostParameters) -> CheckOutcome:
         """Check that a slave is registered, and report on its tasks. A rollback brings back none that has ended."""
@@ -156,7 +191,8 @@ class RollingSlaves:
     @part_of_a_change()
     def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:
         """Keep on the host, for later runs, whether its restart ended tasks that should have survived."""
-        host, name = self.hosts.only(before.host), "tasks that the restart ended"
+        host = self.hosts.only(before.host)
+        name = "tasks that the restart ended"
         if lost := "".join(f"{task}\n" for task in ended if task.checkpointed):
             host.apply([File(ENDED_TASKS, lost)], name=name)
         elif before.has_destroyed and not ended:

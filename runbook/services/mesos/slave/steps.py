@@ -20,7 +20,8 @@ from runbook.services.common.daemon.writing import edits_for
 from runbook.services.mesos.configuration import daemon, desired_slave, written
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.master.steps import without_master
-from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.effect import Forecast
+from runbook.services.mesos.slave.forecast import slave_edits
 from runbook.services.mesos.slave.guards import Observer, SlaveGuard, led
 from runbook.services.mesos.slave.packaging import SlavePackaging
 from runbook.services.mesos.slave.reset import RESET, EndSlaveTasks, ResetSlaveMetadata, describe_loss
@@ -93,29 +94,23 @@ def start_steps(
         message = f"could not determine the effect of the settings: {forecast.problem}"
         return (RefusedSettings(SLAVE, message, "check the host, then run this again"),)
     flags = forecast.flags or seen_from(site, host, Flags.unread(flag_source(SLAVE, site)))
-    order = UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [led(site)])
-    reset: tuple[Step, ...] = ()
-    end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
-    if forecast.needs_reset:
-        registered = forecast.work_dir, forecast.slave_id
-        removal = ResetSlaveMetadata(*registered, forecast.differences, forecast.tasks, (led(site),))
-        reset = end_tasks, replace(removal, listings=forecast.listings())
-    elif not forecast.slave_id and forecast.restarts:
-        reset = (end_tasks,)
-    if flags.elsewhere and (reset or upgrade):
+    reset = _reset_steps(site, forecast)
+    if flags.elsewhere and (reset or upgrade):  # both would act on the package's unit, which does not run this slave
         return (OwnUnit(flags.source),)
 
     def planned() -> Sequence[Step]:
-        edits = edits_for({**desired_slave(site, host, docker=forecast.docker), **flags.declared}, flags)
+        edits = slave_edits(site, host, flags, docker=forecast.docker)
         service: Service = slave_service(site, host, hosts=hosts, observe=observe, edits=edits)
-        if not forecast.needs_reset and (forecast.slave_id or forecast.restarts):
-            service = gated(service, forecast, destructive and bool(forecast.slave_id))
+        service = _with_task_gate(service, forecast, destructive)
         if reset:
             service = replace(service, irreversible="the slave's registration is reset")
         if forecast.may_be_removed:
             service = replace(service, may_end_once=True)
+        package: Sequence[Step] = ()
+        if upgrade or mode is Mode.PLAN:
+            package = install(site, UpgradeOrder(site, "mesos_slave", hosts, lambda *_: [led(site)]))
         return (
-            *(install(site, order) if upgrade or mode is Mode.PLAN else ()),
+            *package,
             SlavePackaging(site.mesos),
             *reset,
             *written(site, edits, flags),
@@ -126,3 +121,32 @@ def start_steps(
         )
 
     return unless_refused(flags, planned, refusal)
+
+
+def _reset_steps(site: Site, forecast: Forecast) -> Sequence[Step]:
+    """Return the steps that prepare a slave for a new id; none if it keeps its id or is not started."""
+    end_tasks = EndSlaveTasks((forecast.work_dir,), forecast.slave_id)
+    if forecast.needs_reset:
+        remove_registration = ResetSlaveMetadata(
+            forecast.work_dir,
+            forecast.slave_id,
+            forecast.differences,
+            forecast.tasks,
+            requires=(led(site),),
+            listings=forecast.listings(),
+        )
+        return (end_tasks, remove_registration)
+    if forecast.restarts and not forecast.slave_id:  # it has no registration, but tasks may have outlived one
+        return (end_tasks,)
+    return ()
+
+
+def _with_task_gate(service: Service, forecast: Forecast, destructive: bool) -> Service:
+    """Add the gate for the tasks that the start may end, unless the steps of a reset ask for them."""
+    if forecast.needs_reset:
+        return service
+    if forecast.slave_id:
+        return gated(service, forecast, destructive)
+    if forecast.restarts:  # under a new id it recovers no task, so what earlier restarts did is irrelevant
+        return gated(service, forecast)
+    return service

@@ -22,7 +22,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos.client import masters_of
-from runbook.services.mesos.slave.forecast import Forecast
+from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.maintenance import MaintenanceMode, is_idle
 from runbook.steps import api
 from tests.support.doubles.slaves import SITE, FakeSlaves

@@ -11,7 +11,8 @@ from runbook.remote.modes import Mode
 from runbook.services.mesos.master.steps import master_service
 from runbook.services.mesos.master.weights import ignored_weights
 from runbook.services.mesos.model import TaskRecord
-from runbook.services.mesos.slave.forecast import Forecast, forecast_host
+from runbook.services.mesos.slave.effect import Forecast
+from runbook.services.mesos.slave.forecast import forecast_host
 from runbook.services.mesos.slave.steps import start_steps
 from tests.support.models.adopted_hosts import model_of, replacing
 from tests.support.models.daemons import LATER

@@ -15,7 +15,7 @@ from runbook.remote.hosts import Hosts
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master import checks
 from runbook.services.mesos.master.chapter import MesosMasters
-from runbook.services.mesos.slave import chapter, forecast, offers
+from runbook.services.mesos.slave import chapter, effect, forecast, offers
 from runbook.services.mesos.slave import rolling as slaves
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from tests.support.running.opening import opener
@@ -68,7 +68,7 @@ def test_only_selected_masters_must_have_the_new_flags(
 def test_only_a_verify_in_batch_reuses_the_forecast_of_the_section_before(
     working_directory: Path, monkeypatch: pytest.MonkeyPatch, mode: str, batch: bool, reads: int
 ) -> None:
-    read = Mock(side_effect=lambda _, hosts: {host.name: forecast.Forecast(host.name) for host in hosts})
+    read = Mock(side_effect=lambda _, hosts: {host.name: effect.Forecast(host.name) for host in hosts})
     for module in (forecast, slaves):
         monkeypatch.setattr(module, "forecasts", read)
     monkeypatch.setattr(chapter, "is_batch", lambda: batch)

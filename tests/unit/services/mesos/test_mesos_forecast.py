@@ -15,7 +15,8 @@ from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity
 from runbook.services.mesos.flags import SLAVE, slave_flags
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.slave.forecast import ENDED_TASKS, Forecast, forecast_host, table
+from runbook.services.mesos.slave.effect import Forecast, table
+from runbook.services.mesos.slave.forecast import ENDED_TASKS, forecast_host
 from runbook.services.mesos.slave.tasks import live_tasks
 from runbook.site import Site
 from tests.support.models.daemons import start

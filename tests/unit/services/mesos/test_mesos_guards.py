@@ -32,7 +32,8 @@ from runbook.services.mesos.slave import guards
 from runbook.services.mesos.slave import rolling as slaves
 from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.mesos.slave.forecast import ENDED_TASKS, Forecast
+from runbook.services.mesos.slave.effect import Forecast
+from runbook.services.mesos.slave.forecast import ENDED_TASKS
 from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.slave.reset import EndLeftoverTasks, latest_path
 from runbook.services.mesos.slave.tasks import live_tasks
