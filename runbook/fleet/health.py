@@ -25,7 +25,7 @@ def status(site: Site) -> SiteResult:
     reason = "; ".join(f"{part.part}: {part.summary}" for part in ill) if result.parts else "it has no service to ask"
     causes = tuple(f"{part.part}: {part.state}" for part in ill)
     unseen = [f"{part.part}: {part.summary}" for part in result.parts if not part.is_seen]
-    limits = tuple(f"not seen: {gap}" for gap in (*unseen, *result.not_seen))
+    limits = (*unseen, *(f"not seen: {gap}" for gap in result.not_seen))
     return SiteResult(result.state.value, result.exit_status, reason, causes=causes, limits=limits)
 
 

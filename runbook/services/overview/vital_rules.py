@@ -11,12 +11,14 @@ from runbook.causes import ClusterReading
 from runbook.causes.diagnosis import Diagnosis, run_rules
 from runbook.causes.rule import Rule
 from runbook.findings import Finding, Severity
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.rules import limits, starting
 from runbook.services.common.rules.daemon import DockerDaemon
 from runbook.services.docker.rules import daemon as docker
 from runbook.services.docker.rules import network as docker_network
 from runbook.services.docker.rules import storage as docker_storage
 from runbook.services.marathon.rules import containers as tasks
+from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.rules import settings as mesos
 from runbook.services.mesos.rules.daemons import SlaveDaemon
 from runbook.services.mysql.rules import server as mysql
@@ -26,8 +28,7 @@ from runbook.services.registry.rules import server as registry
 from runbook.services.registry_web.rules import web_ui
 from runbook.services.zookeeper.rules import data as zookeeper_data
 from runbook.services.zookeeper.rules import load as zookeeper_load
-from runbook.site import Site
-from runbook.site.as_found import TRUST, flag_entry, found_on
+from runbook.site.as_found import TRUST, found_on
 
 VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
     "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit),
@@ -48,12 +49,8 @@ VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
 _MAY_BE_OVER = {cause.id for cause in registry.OF_STORAGE}
 """The registry's log shows a failed push until one succeeds, which may be weeks after the repair."""
 
-_AS_FOUND = {
-    registry_clients.UNTRUSTED.id: (TRUST,),
-    mesos.QUORUM.id: (flag_entry("mesos_master", "quorum"),),
-    mesos.FOREIGN_IP.id: (flag_entry("mesos_master", "ip"), flag_entry("mesos_slave", "ip")),
-}
-"""The entries with which a working cluster was adopted despite a cause. The daily check still reports it."""
+_PROGRAMS = {"masters": MASTER, "slaves": SLAVE}
+_FLAGS = {mesos.QUORUM.id: "quorum", mesos.FOREIGN_IP.id: "ip"}
 
 
 def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, list[Finding]], list[Finding]]:
@@ -61,7 +58,8 @@ def examine(cluster: ClusterReading, names: Sequence[str]) -> tuple[dict[str, li
     whole = run_rules(cluster, [rule for rules in VITAL_RULES.values() for rule in rules], names)
     faults = {}
     for part, rules in VITAL_RULES.items():  # the reading has all answers by now, so that this asks nothing
-        faults[part] = list(_faults(cluster.site, run_rules(cluster, rules, names)))
+        found = _faults(run_rules(cluster, rules, names))
+        faults[part] = [finding for finding in found if not _is_as_found(cluster, part, finding)]
     return faults, list(filter(_is_gap, whole))
 
 
@@ -70,11 +68,21 @@ def _is_gap(finding: Finding) -> bool:
     return finding.severity is Severity.UNKNOWN or finding.id == access.UNREACHABLE.id
 
 
-def _faults(site: Site, diagnosis: Diagnosis) -> Iterator[Finding]:
+def _faults(diagnosis: Diagnosis) -> Iterator[Finding]:
     for finding in diagnosis:
         if finding.severity is not Severity.PROBLEM or finding in diagnosis.risks:
             continue
         if _is_gap(finding) or finding.id in _MAY_BE_OVER:
             continue
-        if found_on(site, finding.subject).keys().isdisjoint(_AS_FOUND.get(finding.id, ())):
-            yield finding
+        yield finding
+
+
+def _is_as_found(cluster: ClusterReading, part: str, finding: Finding) -> bool:
+    """Return whether a working cluster was adopted with this very fault. The daily check still reports it."""
+    site, host = cluster.site, finding.subject
+    if finding.id == registry_clients.UNTRUSTED.id:
+        return TRUST in found_on(site, host)
+    if finding.id not in _FLAGS:
+        return False
+    flags = Flags.read(flag_source(_PROGRAMS[part], site), cluster.host(host))  # from the facts that the rule has read
+    return mesos.is_kept(site, host, flags, _FLAGS[finding.id])

@@ -82,11 +82,18 @@ def of_slave(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
 
 def unless_kept(site: Site, flags: Flags, name: str, finding: Finding) -> Finding:
     """Return a finding whose chapter is to correct a flag. If as_found keeps the wrong value, the hint begins there."""
-    role, flag = flags.source.role, setting(flags, name)
-    kept = found_flags(site, finding.subject, role)
-    if name not in kept or flag is None or kept[name] not in (None, DIGEST.sub("", flag.value)):
+    if not is_kept(site, finding.subject, flags, name):
         return finding
-    return replace(finding, hint=f"first remove {flag_entry(role, name)} from as_found; {finding.hint}")
+    return replace(finding, hint=f"first remove {flag_entry(flags.source.role, name)} from as_found; {finding.hint}")
+
+
+def is_kept(site: Site, host: str, flags: Flags, name: str) -> bool:
+    """Return whether as_found keeps the present value of a flag, so that no chapter changes it."""
+    flag = setting(flags, name)
+    kept = found_flags(site, host, flags.source.role)
+    if flag is None or name not in kept:
+        return False
+    return kept[name] in (None, DIGEST.sub("", flag.value))
 
 
 def setting(flags: Flags, name: str) -> ConfiguredFlag | None:

@@ -23,11 +23,13 @@ from runbook.findings import Severity
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.rules import clients
 from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
+from runbook.services.overview import vital_rules
 from runbook.services.overview.mysql_row import ask_mysql
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.services.overview.vitals import Vitals
 from runbook.site import Site
 from tests.support.models.cluster import ModelCluster
+from tests.support.models.daemons import install_mesos, start
 from tests.support.models.docker import running_docker, stopped_docker
 from tests.support.models.host import ModelHost
 from tests.support.models.system import with_system
@@ -140,3 +142,18 @@ def test_the_many_workers_of_a_large_cluster_are_named_as_not_seen():
     vitals = vitals_of(*[machine()] * 17)
     assert vitals.added_to([WELL]) == (WELL,)
     assert vitals.not_seen == ["17 hosts that only run tasks; the daily check reads them"]
+
+
+@pytest.mark.parametrize(("quorum", "faults"), [("2", []), ("3", ["master.quorum-wrong"])])
+def test_as_found_excuses_only_the_value_that_was_adopted(quorum, faults, monkeypatch):
+    site = """
+    name: x
+    hosts: [{name: node1, address: 192.0.2.1, roles: [zookeeper, mesos_master]}]
+    zookeeper: {allow_even: true}
+    mesos: {master: {allow_even: true}}
+    as_found: {master.quorum: {node1: '2'}}
+    """
+    monkeypatch.setattr(vital_rules, "VITAL_RULES", {"masters": vital_rules.VITAL_RULES["masters"]})
+    host = start(install_mesos(machine(), "mesos-master", {"quorum": quorum}), "mesos-master")
+    found, gaps = vital_rules.examine(ModelCluster(Site.parse(site, Path("x.yml")), {"node1": host}), ["node1"])
+    assert ([finding.id for finding in found["masters"]], gaps) == (faults, [])
