@@ -69,9 +69,16 @@ def _names(notebooks: Path, name: str) -> dict[str, str]:
         hint = "use up to 40 of a-z and 0-9, with _ between words, for instance restart_kafka"
         raise _refusal(f"{shortened(ascii(name))} is not the name of a Python module", hint)
     kind, gate = name.title().replace("_", ""), name.replace("_", "-")
-    if kind in runbook.__all__ or keyword.iskeyword(kind) or {gate, f"change-{gate}"}.intersection(GATES):
+    if _is_taken(kind) or keyword.iskeyword(kind) or {gate, f"change-{gate}"}.intersection(GATES):
         raise _refusal(f"{name} would get the name of a class or a gate of the runbook", "choose another name")
     return {"name": name, "kind": kind, "title": name.replace("_", " ").capitalize(), "gate": gate}
+
+
+def _is_taken(kind: str) -> bool:
+    """Return whether the runbook has a class of this name. That of a fact, such as `Disk`, is free for a chapter."""
+    if kind in ("FileText", "HostFacts"):  # the template imports these
+        return True
+    return kind in runbook.__all__ and not getattr(runbook, kind).__module__.startswith("runbook.facts.")
 
 
 def _write(

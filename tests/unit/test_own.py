@@ -89,6 +89,11 @@ def test_new_chapter_applies_and_its_hint_approves_its_gate(fleet: Fleet, monkey
     assert file.read_text() == "it's new\n"
 
 
+def test_a_chapter_may_have_the_name_of_a_fact(directory: Path) -> None:
+    run("new chapter disk")
+    assert "class Disk(Chapter)" in Path("own/disk.py").read_text()
+
+
 def test_a_notebook_changes_a_host_over_ssh_and_leaves_an_intact_record(fleet: Fleet) -> None:
     host = fleet["node1"]
     begin("chapter", "banner", host.home)
