@@ -70,11 +70,9 @@ class Notebook:
     def defaults(self) -> dict[str, Any]:
         """The parameters that have a literal value in the notebook."""
         values = {}
-        for statement in engine.parameter_statements(self._load()):
-            match statement:
-                case ast.Assign(targets=[ast.Name(id=name)], value=value):
-                    with suppress(ValueError):  # computed when the notebook runs
-                        values[name] = ast.literal_eval(value)
+        for name, value in engine.assignments(engine.parameter_statements(self._load())):
+            with suppress(ValueError):  # computed when the notebook runs
+                values[name] = ast.literal_eval(value)
         return values
 
     @property

@@ -15,7 +15,7 @@ from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_outp
 from runbook import own
 from runbook.errors import ParameterError
 from runbook.records import files, journal, record
-from runbook.rollout.kernels.engine import has_parameters
+from runbook.rollout.kernels.engine import assignments, has_parameters
 from runbook.rollout.notebooks import KERNEL, needs
 from runbook.site import Site
 from runbook.workspace.state import chapters
@@ -80,14 +80,14 @@ def with_values(source: str, values: Mapping[str, Any]) -> str:
     starts = [0]
     for line in text.splitlines(keepends=True):
         starts.append(starts[-1] + len(line))
-    for node in reversed(ast.parse(source).body):  # from the end, so that earlier positions stay valid
-        if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Name) and node.targets[0].id in values:
-            value = node.value
+    assigned = assignments(ast.parse(source).body)
+    for name, value in reversed(assigned):  # from the end, so that earlier positions stay valid
+        if name in values:
             assert value.end_lineno is not None
             assert value.end_col_offset is not None
             begin = starts[value.lineno - 1] + value.col_offset
             end = starts[value.end_lineno - 1] + value.end_col_offset
-            text = text[:begin] + repr(values[node.targets[0].id]).encode() + text[end:]
+            text = text[:begin] + repr(values[name]).encode() + text[end:]
     return text.decode()
 
 

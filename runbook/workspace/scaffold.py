@@ -22,7 +22,10 @@ from runbook.site.values import shortened
 TEMPLATES = Path(__file__).parent / "templates"
 NUMBERS = range(20, 100)
 """The numbers of own chapters. Lower ones are left to later versions of the runbook."""
-_PARAMETERS = 'site_file = "parameters/lab.yml"\nmode = "plan"\nyes = False'
+_PARAMETERS = """\
+site_file: str = "parameters/lab.yml"  # The parameter file of the cluster.
+mode: str = "plan"  # plan shows the changes, apply makes them, and verify reports drift.
+yes: bool = False  # Approve every gate without asking."""
 
 
 def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
@@ -51,7 +54,7 @@ def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
     """Write an operation. Return the paths of its module and its notebook. Raises as `chapter` does."""
     names = _names(notebooks, name)
     cells = (
-        f'{_PARAMETERS}\nhosts = ""\nnote = "hello"',
+        f'{_PARAMETERS}\nhosts: str = ""  # The hosts that get the note.\nnote: str = "hello"  # The text to leave.',
         f"from {own.__name__}.{name} import {names['kind']}\n\n"
         f"operation = {names['kind']}.open(site_file, mode=mode, yes=yes, hosts=hosts, note=note)\noperation",
         "operation.write()",

@@ -103,6 +103,18 @@ def parameter_statements(nb: NotebookNode) -> list[ast.stmt]:
     return [statement for cell in nb.cells if has_parameters(cell) for statement in ast.parse(cell.source).body]
 
 
+def assignments(statements: Iterable[ast.stmt]) -> list[tuple[str, ast.expr]]:
+    """Return the name and the value of each `name = value` and `name: type = value` among these statements."""
+    assigned = []
+    for statement in statements:
+        match statement:
+            case ast.Assign(targets=[ast.Name(id=name), *_], value=value):
+                assigned.append((name, value))
+            case ast.AnnAssign(target=ast.Name(id=name), value=ast.expr() as value):
+                assigned.append((name, value))
+    return assigned
+
+
 def parameters_of(nb: NotebookNode) -> frozenset[str]:
     """Return the names of the variables that are assigned in cells tagged `parameters`."""
     nodes = [node for statement in parameter_statements(nb) for node in ast.walk(statement)]

@@ -62,6 +62,8 @@ def _parameters(code: list[NotebookNode]) -> Iterator[str]:
         match statement:
             case ast.Assign(targets=[ast.Name(id=name)], value=ast.Constant()):
                 names.add(name)
+            case ast.AnnAssign(target=ast.Name(id=name), value=ast.Constant()):
+                names.add(name)
             case _:
                 yield "the `parameters` cell contains more than names and plain values"
     if not names >= PARAMETERS:
@@ -98,7 +100,7 @@ def _code(source: str) -> Iterator[str]:
     yield from (f"uses `{KEYWORDS[type(node)]}`" for node in nodes if type(node) in KEYWORDS)
     for statement in statements:
         match statement:
-            case ast.Import() | ast.ImportFrom() | ast.Expr() | ast.Assign(targets=[ast.Name()]):
+            case ast.Import() | ast.ImportFrom() | ast.Expr() | ast.Assign(targets=[ast.Name()]) | ast.AnnAssign():
                 continue
         if type(statement) not in KEYWORDS:
             yield f"contains more than imports and one call: {ast.unparse(statement)}"

@@ -154,7 +154,8 @@ def test_copies_of_chapters_without_hosts_are_left_out(tmp_path: Path) -> None:
     assert "02_mesos_master.ipynb is left out: no host has the role mesos_master" in notes
     notebook = nbformat.read(outputs / "01_zookeeper.ipynb", as_version=4)
     nbformat.validate(notebook)
-    assert notebook.cells[1].source.startswith(f"site_file = {str(SITE)!r}\nmode = 'verify'\n")
+    assigned = [line.partition("  #")[0] for line in notebook.cells[1].source.splitlines()]
+    assert assigned[:2] == [f"site_file: str = {str(SITE)!r}", "mode: str = 'verify'"]
     nbformat.validate(nbformat.read(outputs / "start.ipynb", as_version=4))
 
 
