@@ -38,15 +38,23 @@ def open(
     """Run the chapters on SITE step by step, in JupyterLab.
 
     Begins a record and starts JupyterLab on working copies of the notebooks, with the parameters of SITE. The original
-    notebooks are not changed. The start page shows the state of every chapter and what to run next. JupyterLab listens
-    on 127.0.0.1 and requires the token in the printed address. Ctrl-C, or File > Shut Down, ends it and closes the
-    record with its report.
+    notebooks are not changed. The start page shows the cluster's status, the state of every chapter and what to run
+    next. JupyterLab listens on 127.0.0.1 and requires the token in the printed address. Ctrl-C, or File > Shut Down,
+    ends it and closes the record with its report.
     """
+    from runbook.pages import start
     from runbook.remote.modes import Mode
     from runbook.workspace import server
 
     directory = server.serve(
-        site, mode=Mode(mode), port=port, browser=not no_browser, outputs=outputs, notebooks=notebooks, show=click.echo
+        site,
+        mode=Mode(mode),
+        port=port,
+        browser=not no_browser,
+        outputs=outputs,
+        notebooks=notebooks,
+        show=click.echo,
+        status=start.status,
     )
     click.echo(directory or "no chapter was run: there is no record")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -18,21 +18,30 @@ from runbook.records import files, journal, record
 from runbook.rollout.kernels.engine import assignments, has_parameters
 from runbook.rollout.notebooks import KERNEL, needs
 from runbook.site import Site
-from runbook.workspace.state import chapters
+from runbook.views.tables import Table
+from runbook.workspace.state import WorkspaceState, chapters
 
 START = "start.ipynb"
 """The name of the start page."""
+_INTRODUCTION = """\
+# {name}
+
+Each chapter sets up or checks one part of this cluster. The chapters follow "the document", an installation guide of
+2016 whose section numbers they keep; you do not need it."""
 _TEXT = """\
-Run the cell above again to see the current state: click it and press Shift+Enter.
+The tables above show the moment at which their cells last ran. To renew them, choose *Run > Run All Cells*.
 
 The notebooks in this directory are working copies for one record, with the parameters of `{file}` and mode `{mode}`.
 A chapter can be run again at any time; its last run counts. To change its mode, edit `mode` in its first cell of code.
 *File > Shut Down*, or Ctrl-C in the terminal, ends JupyterLab and closes the record with its report."""
+_STATUS = "from runbook.pages.start import status\n\nstatus({file!r})"
 _STATE = "from runbook import workspace\n\nworkspace.chapters()"
 
 
-def create(site: Site, mode: str, notebooks: Path, directory: Path) -> list[str]:
-    """Copy the notebooks into the directory of a record, and add the start page.
+def create(
+    site: Site, mode: str, notebooks: Path, directory: Path, status: Callable[[Path], Table] | None = None
+) -> list[str]:
+    """Copy the notebooks into the directory of a record, and add the start page with the cluster's `status`.
 
     Chapters about a role that no host has are left out; returns a note for each. Raises ParameterError if there is no
     notebook, or one cannot be read or belongs to another user.
@@ -50,7 +59,8 @@ def create(site: Site, mode: str, notebooks: Path, directory: Path) -> list[str]
             continue
         _prepare(notebook, {"site_file": str(site.file.absolute()), "mode": str(mode)})
         _write(directory / path.relative_to(notebooks), notebook)
-    _write(directory / START, _start_page(site, mode, directory))
+    table = status(site.file) if status else None
+    _write(directory / START, _start_page(site, mode, directory, table))
     return notes
 
 
@@ -127,15 +137,19 @@ def _is_used(copy: NotebookNode, original: NotebookNode) -> bool:
     return any(cell.get("execution_count") for cell in copy.cells) or texts(copy) != texts(original)
 
 
-def _start_page(site: Site, mode: str, directory: Path) -> NotebookNode:
-    """Return the start page. Its cell has its first output already, so that it shows the chapters when it is opened."""
-    state = chapters(directory)
-    data = {"text/html": state._repr_html_(), "text/plain": repr(state)}
-    shown = new_output("display_data", data=data)
+def _outputs(shown: Table | WorkspaceState | None) -> list[NotebookNode]:
+    if shown is None:
+        return []
+    return [new_output("display_data", data={"text/html": shown._repr_html_(), "text/plain": repr(shown)})]
+
+
+def _start_page(site: Site, mode: str, directory: Path, status: Table | None) -> NotebookNode:
+    """Return the start page. Its cells have their first outputs already, because JupyterLab runs none by itself."""
     page: NotebookNode = new_notebook(
         cells=[
-            new_markdown_cell(f"# {site.name}", id="title"),
-            new_code_cell(_STATE, id="state", outputs=[shown]),
+            new_markdown_cell(_INTRODUCTION.format(name=site.name), id="title"),
+            new_code_cell(_STATUS.format(file=str(site.file.absolute())), id="status", outputs=_outputs(status)),
+            new_code_cell(_STATE, id="state", outputs=_outputs(chapters(directory))),
             new_markdown_cell(_TEXT.format(file=site.file, mode=mode), id="text"),
         ],
         metadata={"kernelspec": {"name": KERNEL, "display_name": "Python 3", "language": "python"}},

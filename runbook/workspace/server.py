@@ -27,6 +27,7 @@ from runbook.rollout.kernels import jupyter_environment
 from runbook.rollout.recording import Recording
 from runbook.secrets import register
 from runbook.site import Site
+from runbook.views.tables import Table
 from runbook.workspace import copies, settings
 
 PORT = 8888
@@ -42,11 +43,13 @@ def serve(
     notebooks: Path | None = None,
     outputs: Path | None = None,
     show: Callable[[str], None] = print,
+    status: Callable[[Path], Table] | None = None,
 ) -> Path | None:
     """Run JupyterLab until it is shut down, or until Ctrl-C, SIGTERM or SIGHUP. Must be called in the main thread.
 
     Returns the directory of the closed record; None if no chapter was run, in which case there is no record. `show`
-    prints messages for the operator. Raises ParameterError (parameter file, notebooks, a port in use) and RecordError.
+    prints messages for the operator. `status` asks the cluster of a parameter file, for the start page.
+    Raises ParameterError (parameter file, notebooks, a port in use) and RecordError.
     """
     site = Site.load(site_file)
     retries = 0 if port else 50
@@ -57,7 +60,7 @@ def serve(
     recording = Recording.open(site, mode, outputs, show, takes_lock=False)  # each chapter takes it while it is open
     directory = recording.directory
     try:
-        for note in copies.create(site, mode, originals, directory):
+        for note in copies.create(site, mode, originals, directory, status):
             recording.note(note)
         if problems := site.missing_secrets():  # also masks the others in saved notebooks
             show("\n".join(map(str, problems)))

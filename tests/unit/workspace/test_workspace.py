@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import nbformat
 import pytest
@@ -12,14 +13,17 @@ import requests
 from nbformat.v4 import new_output
 
 from runbook import chapter as chapter_module
-from runbook.errors import LockHeld, ParameterError, Problem, RunbookError
+from runbook.errors import LockHeld, ParameterError, Problem, RunbookError, SecretError
+from runbook.findings import Severity
 from runbook.outcomes import Outcome
+from runbook.pages.start import status
 from runbook.records import notebook_outputs, record
 from runbook.records.history import ChapterHistory, History
 from runbook.records.journal import Journal
 from runbook.remote.modes import Mode
 from runbook.rollout.recording import Recording
 from runbook.secrets import register
+from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.site import Site
 from runbook.workspace import copies, settings, state
 from runbook.workspace.server import serve
@@ -198,6 +202,24 @@ def test_secrets_are_masked_in_saved_notebooks() -> None:
     model = {"type": "notebook", "content": {"cells": [{"cell_type": "markdown"}, {"outputs": outputs}]}}
     settings.mask_secrets(model, path="x.ipynb", contents_manager=None)
     assert "a-long-secret" not in str(model)
+
+
+@pytest.mark.parametrize(
+    ("answer", "shown"),
+    [
+        (ClusterStatus("practice", (PartStatus("ZooKeeper", Severity.OK, "node1 leads", {}),)), "node1 leads"),
+        (SecretError("PASSWORD is not set"), "PASSWORD is not set"),
+    ],
+)
+def test_start_page_opens_with_the_status_or_why_it_is_unknown(answer, shown, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(ClusterStatus, "ask", Mock(side_effect=[answer]))
+    site = Site.load(SITE)
+    recording = Recording.open(site, Mode.PLAN, tmp_path, print, takes_lock=False)
+    copies.create(site, "plan", ROOT / "notebooks", recording.directory, status)
+    recording.close()
+    introduction, cluster, *_ = nbformat.read(recording.directory / "start.ipynb", as_version=4).cells
+    assert '"the document"' in introduction.source
+    assert shown in cluster.outputs[0].data["text/html"]
 
 
 def test_own_settings_are_apart_from_those_of_jupyterlab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
