@@ -28,14 +28,14 @@ from sphinx.pycode import ModuleAnalyzer
 
 import runbook.services
 import runbook.steps
-from docs import versions
+from docs import json_schema, versions
 from runbook import cli
 from runbook.causes import Area
 from runbook.causes.catalogue import causes_of
 from runbook.causes.cause import in_general
 from runbook.remote.engine.step import Step
 from runbook.services.common.daemon.costs import COSTS, Cost, CostRow
-from runbook.site import schema, values
+from runbook.site import editor_schema, schema, values
 from runbook.site.roles import ROLES
 
 ROOT = Path(__file__).parents[1]
@@ -351,6 +351,7 @@ PARTS: Mapping[str, Callable[[], str]] = {
 def pages() -> Iterator[tuple[Path, str]]:
     """Yield each generated page with the text that it should have."""
     yield versions.PAGE, versions.page()
+    yield editor_schema.SOURCE, json_schema.text(lambda model, name: _described(_comment(model, name))[0])
     for path in sorted((ROOT / "docs").rglob("*.md")):
         text = path.read_text(encoding="utf-8")
         if place := PLACE.search(text):

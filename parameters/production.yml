@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=./.runbook.schema.json
 # The cluster of the source document: three hosts that run all services. This example contains every parameter. Below
 # `hosts`, values are the defaults unless a comment gives another default, so your own file only needs `name`, `ssh`,
 # `hosts`, and the parameters that differ. Numbers in parentheses are sections of the document.

@@ -95,7 +95,7 @@ def adopt(
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
         access, addresses = access.configured(ssh_config, hosts, left_out)
     adoption = read(addresses, access, output, NightlyOptions(backups, notify, copy_secrets, _ask_secret))
-    private.create_files(adoption.files, adoption.private_files)
+    private.create_files({**_missing_schema(output), **adoption.files}, adoption.private_files)
     command = shlex.join(["runbook", "verify" if adoption.services.can_verify else "status", str(output)])
     if backups and adoption.complete:
         command = f"runbook init . --timers {shlex.quote(str(output))} --install"
@@ -109,6 +109,16 @@ def adopt(
     else:
         print_lines(summary(adoption.services, adoption.findings, _ending(adoption, output, command)))
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)
+
+
+def _missing_schema(output: Path) -> dict[Path, str]:
+    """Return the schema to which the parameter file refers, unless its directory has one."""
+    from runbook.site import editor_schema
+
+    path = output.with_name(editor_schema.NAME)
+    if os.path.lexists(path):
+        return {}
+    return {path: editor_schema.SOURCE.read_text(encoding="utf-8")}
 
 
 def _ending(adoption: Adoption, output: Path, command: str) -> list[Line]:

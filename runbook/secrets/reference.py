@@ -96,6 +96,10 @@ class SecretReference(str):
         )
 
     @classmethod
+    def __get_pydantic_json_schema__(cls, schema: object, handler: object) -> dict[str, object]:
+        return {"type": "string", "pattern": "^(env|file|keyring):"}
+
+    @classmethod
     def _validate(cls, value: object, info: ValidationInfo) -> SecretReference:
         directory = getattr(info.context, "directory", None)
         try:

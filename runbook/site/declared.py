@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Literal
 
-from pydantic import BeforeValidator, JsonValue
+from pydantic import BeforeValidator, JsonValue, WithJsonSchema
 
 DaemonRole = Literal["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 """The roles whose daemon has settings."""
@@ -26,7 +26,9 @@ def _as_text(value: object) -> object:
     return str(value) if isinstance(value, int | float) else value
 
 
-SettingText = Annotated[str | None, BeforeValidator(_as_text)]
+SettingText = Annotated[
+    str | None, BeforeValidator(_as_text), WithJsonSchema({"type": ["string", "number", "boolean", "null"]})
+]
 """A value as the daemon reads it. A switch is `true` or `false`. None: the setting must not be set."""
 
 DeclaredFlags = dict[str, SettingText]

@@ -126,6 +126,10 @@ class PortRanges:
         )
 
     @classmethod
+    def __get_pydantic_json_schema__(cls, schema: object, handler: object) -> dict[str, object]:
+        return {"type": ["string", "integer", "array"]}
+
+    @classmethod
     def _validate(cls, value: Any) -> PortRanges:
         if isinstance(value, PortRanges):
             return value

@@ -16,7 +16,7 @@ from datetime import date
 from pathlib import Path
 from typing import Annotated
 
-from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, WrapValidator
+from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, WithJsonSchema, WrapValidator
 from pydantic_core import PydanticCustomError
 
 from runbook._util.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path
@@ -250,7 +250,9 @@ Slug = Annotated[
 AppId = Annotated[str, _matching(_APP_ID, "the id of a Marathon app", APP_ID_HINT)]
 """A Marathon app's id, for instance `centos-marathon` or `group/app`."""
 
-Port = Annotated[int, Field(strict=True), AfterValidator(_port)]
+Port = Annotated[
+    int, Field(strict=True), AfterValidator(_port), WithJsonSchema({"type": "integer", "minimum": 1, "maximum": 65535})
+]
 
 Address = Annotated[str, AfterValidator(_address)]
 """An IPv4 address, or a host name in lower case. (Mesos 0.28 does not support IPv6.)"""
@@ -356,5 +358,16 @@ LEAST = 0.001
 """The smallest amount of a resource: Mesos counts in thousandths since 1.0 (values.cpp), and before 1.0 smaller amounts
 are of no use."""
 Cpus = Annotated[float, Field(strict=True, ge=LEAST, le=100_000, allow_inf_nan=False)]
-Megabytes = Annotated[float, Field(strict=True, ge=1, le=10**9, allow_inf_nan=False), BeforeValidator(_megabytes)]
-Switch = Annotated[bool, Field(strict=True), BeforeValidator(as_switch)]
+Megabytes = Annotated[
+    float,
+    Field(strict=True, ge=1, le=10**9, allow_inf_nan=False),
+    BeforeValidator(_megabytes),
+    WithJsonSchema({"type": ["number", "string"], "minimum": 1, "pattern": r"^[0-9.]+ ?[MGTmgt][Ii]?[Bb]?$"}),
+]
+_IN_ANY_CASE = re.sub("[a-z]", lambda letter: f"[{letter[0]}{letter[0].upper()}]", "|".join(_SWITCHES))
+Switch = Annotated[
+    bool,
+    Field(strict=True),
+    BeforeValidator(as_switch),
+    WithJsonSchema({"type": ["boolean", "string"], "pattern": f"^({_IN_ANY_CASE})$"}),
+]

@@ -21,7 +21,7 @@ from runbook import __version__
 from runbook._util.hashing import sha256
 from runbook._util.paths import MANIFEST as MANIFEST
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
-from runbook.site import Role, Site
+from runbook.site import Role, Site, editor_schema
 from runbook.site.ssh_config import SshConfig, portable, read_config
 
 FILES = Path(__file__).parent / "files"
@@ -78,7 +78,7 @@ def require_existing(directory: Path) -> None:
 
 
 def upgrade(directory: Path) -> list[str]:
-    """Install the notebooks and examples of this version. Return a line for each file that the user had changed.
+    """Install this version's notebooks, examples and schema. Return a line for each file that the user had changed.
 
     If a file that the user changed has a newer version, the user's copy is renamed to `changed-NAME`; otherwise it is
     left alone. Parameter files of the user and records are never touched.
@@ -101,6 +101,7 @@ def upgrade(directory: Path) -> list[str]:
     for name, content in ((ONCE, (FILES / ONCE).read_bytes()), (".gitignore", GITIGNORE.encode())):
         if not (directory / name).exists():
             _write(directory / name, content)
+    _write(directory / "parameters" / editor_schema.NAME, editor_schema.SOURCE.read_bytes())
     manifest = {"version": __version__, "files": hashes}
     _write(directory / MANIFEST, f"{json.dumps(manifest, indent=2)}\n".encode())
     return notes
@@ -123,7 +124,7 @@ def parameters(
     environment = jinja2.Environment(undefined=jinja2.StrictUndefined, keep_trailing_newline=True, autoescape=False)
     environment.filters["yaml"] = _scalar
     template = environment.from_string((Path(__file__).parent / "site.yml.j2").read_text(encoding="utf-8"))
-    return template.render(
+    return editor_schema.COMMENT + template.render(
         name=name,
         config=config and portable(config),
         user=user or (None if configured else "root"),

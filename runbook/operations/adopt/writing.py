@@ -20,6 +20,7 @@ from ruamel.yaml.representer import RoundTripRepresenter
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from runbook.operations.adopt.draft import Location, Section
+from runbook.site import editor_schema
 from runbook.site.characters import lookalike
 from runbook.site.schema import SiteParameters
 from runbook.site.values import as_switch
@@ -36,7 +37,7 @@ MOST_IN_YAML = 20
 
 def text(data: Section, notes: Mapping[Location, str]) -> str:
     """Return the content of the parameter file. `notes`: comments by location; that of `()` follows the header."""
-    parts = [HEADER.format(name=data["name"])]
+    parts = [editor_schema.COMMENT + HEADER.format(name=data["name"])]
     if preface := notes.get(()):
         parts.append("".join(f"# {line}".rstrip() + "\n" for line in preface.splitlines()))
     for name in (name for name in SiteParameters.model_fields if name in data):

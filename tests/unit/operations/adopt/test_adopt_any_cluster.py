@@ -39,6 +39,7 @@ from runbook.services.mesos import steps as mesos
 from runbook.services.mesos.model import ClusterState, FrameworkRecord, SlaveRecord
 from runbook.services.zookeeper.config import PROCESS, server_lines
 from runbook.site import Site
+from tests.support.editor import complaints_by_own_schema
 from tests.support.models.adopted_hosts import apps, model_of
 from tests.support.models.daemons import LATER, PIDS
 from tests.support.models.docker import run_in_container, running_docker, silenced, stop_container, without_docker
@@ -240,6 +241,7 @@ def test_the_command_prints_json_and_writes_the_file(
     result = CliRunner().invoke(main, ["adopt", IPS[0], "--ssh-config", "none", "--output", str(file), "--json"])
     data = json.loads(result.stdout)
     assert (result.exit_code, data["files"], file.read_text()) == (0, [str(file)], adoption.text)
+    assert complaints_by_own_schema(file) == []
     assert {"host": "node1", "service": "marathon", "support": "install"}.items() <= next(
         item for item in data["services"] if item["service"] == "marathon"
     ).items()

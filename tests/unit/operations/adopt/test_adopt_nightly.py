@@ -68,7 +68,10 @@ def test_secrets_and_key_are_private_and_ignored(monkeypatch: pytest.MonkeyPatch
     assert [text for text in (*values, "AGE-SECRET", "env:RUNBOOK", "read -rs") if text in public] == []
     assert f"keep a copy of {site.backups.identity} away" in output
     assert {path.stat().st_mode & 0o777 for path in (SECRETS, *SECRETS.iterdir())} == {0o700, 0o600}
-    assert subprocess.check_output(["sh", "-c", "git init -q; git add -n ."], text=True) == "add 'mine.yml'\n"
+    assert (
+        subprocess.check_output(["sh", "-c", "git init -q; git add -n ."], text=True)
+        == "add '.runbook.schema.json'\nadd 'mine.yml'\n"
+    )
 
 
 @pytest.mark.parametrize("further", [0, 30], ids=["in the file", "in a file of apps"])
@@ -84,7 +87,7 @@ def test_each_copy_is_found_from_another_directory(cluster: Cluster, further: in
 
 def test_no_secret_is_copied_unasked() -> None:
     adopt("--backups store")
-    assert {path.name for path in written()} == {"mine.yml", ".gitignore", "backup.key"}
+    assert {path.name for path in written()} == {"mine.yml", ".runbook.schema.json", ".gitignore", "backup.key"}
     assert Site.load("mine.yml").mysql.root_password.kind == "env"
 
 

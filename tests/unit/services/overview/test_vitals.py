@@ -151,7 +151,7 @@ def test_as_found_excuses_only_the_value_that_was_adopted(quorum, faults, monkey
     hosts: [{name: node1, address: 192.0.2.1, roles: [zookeeper, mesos_master]}]
     zookeeper: {allow_even: true}
     mesos: {master: {allow_even: true}}
-    as_found: {master.quorum: {node1: '2'}}
+    as_found: {mesos_master.quorum: {node1: '2'}}
     """
     monkeypatch.setattr(vital_rules, "VITAL_RULES", {"masters": vital_rules.VITAL_RULES["masters"]})
     host = start(install_mesos(machine(), "mesos-master", {"quorum": quorum}), "mesos-master")
