@@ -1,12 +1,14 @@
 """Settings of the documentation site; `make docs` builds it.
 
 The source directory is the top of the repository, so that every page has the same address here and on a code host, and
-relative links work in both. The README is the start page, and its table of pages becomes the sidebar.
+relative links work in both. The README is the start page, and the table in docs/README.md becomes the sidebar.
 """
 
 from __future__ import annotations
 
+import posixpath
 import re
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -55,17 +57,20 @@ FURTHER_GROUPS = {
 }
 
 
-def groups(readme: str) -> dict[str, list[str]]:
-    """Return the paths in each row of the README's table of pages, by the text of its first cell."""
-    rows = re.findall(r"(?m)^\| (.+?) \| (\[.*)", readme.partition("## Documentation")[2])
-    return {caption: re.findall(r"\]\((.+?)\)", links) for caption, links in rows}
+def groups() -> dict[str, list[str]]:
+    """Return the pages in each row of the index, by the text of its first cell. Their paths begin at the top."""
+    index = Path(__file__).with_name("README.md").read_text(encoding="utf-8")
+    pages = {"manual": ["docs/README.md"]}
+    for caption, links in re.findall(r"(?m)^\| (.+?) \| (\[.*)", index):
+        pages[caption] = [posixpath.normpath(f"docs/{link}") for link in re.findall(r"\]\((.+?)\)", links)]
+    return pages
 
 
 def add_sidebar(_app: Sphinx, name: str, source: list[str]) -> None:
     """Append a hidden table of contents for each group to the start page."""
     if name != root_doc:
         return
-    for caption, pages in (groups(source[0]) | FURTHER_GROUPS).items():
+    for caption, pages in (groups() | FURTHER_GROUPS).items():
         lines = ["", "```{toctree}", ":hidden:", ":glob:", f":caption: {caption}", "", *pages, "```", ""]
         source[0] += "\n".join(lines)
 

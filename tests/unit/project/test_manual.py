@@ -44,9 +44,9 @@ def test_links_lead_to_a_file_and_a_heading() -> None:
     assert [link for page in PAGES for link in broken_links(page)] == []
 
 
-def test_the_readme_lists_every_page() -> None:
+def test_the_index_lists_every_page() -> None:
     """The sidebar of the site is made from that list."""
-    listed = {ROOT / page for pages in conf.groups((ROOT / "README.md").read_text("utf-8")).values() for page in pages}
+    listed = {ROOT / page for pages in conf.groups().values() for page in pages}
     assert set(PAGES) - listed == {ROOT / "README.md", ROOT / "README.zh.md"}
 
 

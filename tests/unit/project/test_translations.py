@@ -14,7 +14,7 @@ from docs.translations import README, README_ZH, Entry, notebooks, prose, read, 
 
 @pytest.mark.parametrize(("path", "catalogue"), list(notebooks()), ids=lambda path: path.name)
 def test_notebook_is_translated(path: Path, catalogue: Path) -> None:
-    """If this fails, run `make translations`; CONTRIBUTING.md describes what to do next."""
+    """If this fails, run `make translations`; docs/development/releases.md describes what to do next."""
     english, entries = nbformat.read(path, as_version=4), read(catalogue)
     assert {name: entry.english for name, entry in entries.items()} == prose(english)
     assert [name for name, entry in entries.items() if entry.outdated] == []
