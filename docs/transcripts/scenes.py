@@ -208,7 +208,15 @@ def drain_a_slave(reader: Reader) -> None:
 
 
 @scene
-def board(reader: Reader) -> None:
+def papermill(reader: Reader) -> None:
+    reader.follow("--help-notebook")
+    reader.run("rm -f out.ipynb")
+    reader.follow("--engine runbook")
+    reader.follow("runbook verify")
+
+
+@scene
+def jupyterlab(reader: Reader) -> None:
     reader.follow("runbook board", instead={"runbook board": "timeout --preserve-status 30 runbook board"})
 
 

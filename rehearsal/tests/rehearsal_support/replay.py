@@ -128,7 +128,7 @@ class Replay:
         for private, public in self.private.items():
             text = text.replace(private, public)
         if os.environ.get("RUNBOOK_CONTRACT_RECORD") == "1":
-            assert self.real, f"only the real {self.program.name} can be recorded: name its command (CONTRIBUTING.md)"
+            assert self.real, f"only the real {self.program.name} can be recorded: see docs/development/tests.md"
             self.program.directory.mkdir(parents=True, exist_ok=True)
             (self.program.directory / f"{name}.json").write_text(text + "\n", encoding="utf-8")
             return

@@ -352,7 +352,7 @@ ALLOWED = {
     ("remote/ssh/routes.py", "socket.create_connection"): "the one function",
     ("services/mysql/client.py", "pymysql.connect"): "with defer_connect",
     ("signing/timestamps.py", "requests.post"): "a timestamp authority is no service of the cluster",
-    ("sockets.py", "socket.socket"): "listens",
+    ("_util/sockets.py", "socket.socket"): "listens",
     ("fleet/cluster.py", "socket.socket"): "asks the kernel for the route to the scheduler, and sends nothing",
     ("rollout/kernels/fork_server.py", "socket.socket"): "an inherited Unix socket",
 }
