@@ -211,7 +211,7 @@ def test_docker_is_not_restarted_below_a_daemon(role: Role, step: Any) -> None:
 
 def guarded_plan(hosts: Hosts, host: ModelHost, step: Any, *pending: str) -> object:
     guards = CallGuards(SITE, partial(rules_of, hosts))
-    return host.plan(guards.guarded(NODE1, step, host.state()), *pending)
+    return host.plan(guards.guarded(NODE1, step, host.facts()), *pending)
 
 
 @pytest.mark.parametrize("role", ["zookeeper", "mesos_master", "marathon"])

@@ -12,9 +12,9 @@ import pytest
 
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.http.client import Timeouts
+from runbook.services.marathon.apps import checks
 from runbook.services.marathon.apps.checks import answers
 from runbook.services.marathon.client import InstanceView
-from runbook.services.marathon.daemon import checks
 from runbook.services.marathon.daemon.checks import (
     Instances,
     MarathonFramework,
@@ -272,7 +272,7 @@ def test_a_task_is_asked_at_the_address_in_the_parameters(
     marathon: tuple[Site, FakeMarathon], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     site, fake = marathon
-    monkeypatch.setattr("runbook.services.marathon.daemon.checks.host_names", lambda site: {"127.0.0.77": "node1"})
+    monkeypatch.setattr("runbook.services.marathon.apps.checks.host_names", lambda site: {"127.0.0.77": "node1"})
     with Loopback(lambda request: [answer(200, "Hello World")]) as app:
         fake.apps["/hello"]["tasks"] = [task(1, host="127.0.0.77", ports=[app.port])]
         assert answers(site, "hello", "Hello World").holds

@@ -119,7 +119,7 @@ def test_the_restart_for_a_stall_activates_nothing_else(monkeypatch: pytest.Monk
     stall, edited = {"election": ("stalled", "can be elected")}, {"configuration": ("older than zk", "current")}
 
     def compared(differences: dict[str, tuple[str, str]]) -> object:
-        monkeypatch.setattr(ConfiguredDaemon, "compare", lambda *_: differences)
+        monkeypatch.setattr(ConfiguredDaemon, "compare_on", lambda *_: differences)
         return service.compare("", frozenset())
 
     assert (compared(stall), compared(edited)) == (stall, {})
