@@ -13,10 +13,8 @@ from __future__ import annotations
 
 import sys
 import warnings
-from abc import ABCMeta
 from collections.abc import Callable
 from functools import wraps
-from os import PathLike
 from typing import Any, TypeVar
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -55,13 +53,3 @@ def released_argument(old: str, new: str) -> Callable[[Function], Function]:
         return call
 
     return decorate
-
-
-class OpensParameterFile(ABCMeta):
-    """The metaclass of chapters: the first notebooks open one with `ZooKeeper(site_file, mode=mode, yes=yes)`."""
-
-    def __call__(cls, site_file: Any = None, *args: Any, **kwargs: Any) -> Any:
-        if isinstance(site_file, str | PathLike):
-            warn(f"{cls.__name__}(site_file)", f"{cls.__name__}.open(site_file)")
-            return cls.open(site_file, *args, **kwargs)  # type: ignore[attr-defined]
-        return super().__call__(*(() if site_file is None else (site_file,)), *args, **kwargs)

@@ -17,7 +17,7 @@ from typing import Any
 
 from runbook._released import warn
 from runbook._released.modules import MODULES, NOW_PACKAGES, SPLIT
-from runbook._released.names import CLASSES, MEMBERS, NAMES
+from runbook._released.names import CLASSES, EXTENSIONS, MEMBERS, NAMES
 
 _OLD_PATHS = {*MODULES, *SPLIT, *NAMES}
 _WITH_OLD_NAMES = _OLD_PATHS | {path.rpartition(".")[0] for path in _OLD_PATHS}
@@ -27,7 +27,7 @@ def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
     """Return how to import the module `name` from the directories in `path`; None if it has nothing old."""
     if name in MODULES and name not in NOW_PACKAGES:
         return ModuleSpec(name, _AliasLoader())  # type: ignore[arg-type]
-    if name not in _WITH_OLD_NAMES and name not in CLASSES:
+    if name not in _WITH_OLD_NAMES and name not in CLASSES and name not in EXTENSIONS:
         return None
     spec = PathFinder.find_spec(name, path)
     if spec is None:
@@ -81,6 +81,8 @@ class _AttachingLoader:
 def _attach(module: ModuleType) -> None:
     if module.__name__ in _WITH_OLD_NAMES:
         vars(module)["__getattr__"] = partial(old_attribute, module.__name__)
+    if module.__name__ in EXTENSIONS:
+        _resolve(EXTENSIONS[module.__name__])(module)
     for kind in CLASSES.get(module.__name__, ()):
         for name, target in MEMBERS[kind].items():
             setattr(getattr(module, kind), name, _Member(f"{kind}.{name}", target))

@@ -110,6 +110,7 @@ SPLIT = {
     f"{_DAEMON}.writing": _below(_DAEMON, "desired refusals"),
     f"{_ZOOKEEPER}.config": _below(_ZOOKEEPER, "running"),
     f"{_ZOOKEEPER}.settings": _below(_ZOOKEEPER, "writing"),
+    "runbook.chapter": _below("runbook.running", "sections opening record ending"),
     "runbook.remote.engine.step": ("runbook.remote.engine.probing",),
     f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks daemon.restore_guard"),
     f"{_MESOS}.chapter": _below(_MESOS, "master.chapter slave.chapter"),

@@ -178,3 +178,9 @@ CLASSES: dict[str, tuple[str, ...]] = {
     "runbook.store.manifest": ("BackupManifest",),
 }
 """The classes of `MEMBERS` that each module defines."""
+
+EXTENSIONS = {
+    "runbook.chapter": ".chapter:extend_chapter",
+    "runbook.operations.operation": ".chapter:extend_operation",
+}
+"""For what no table expresses: the function that is called with a module, once that is imported."""

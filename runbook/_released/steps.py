@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from runbook.facts.fact import Fact
 from runbook.facts.system import Clock
 from runbook.remote.engine.probing import host_of
 from runbook.remote.engine.step import NO_PROBE, Step
+from runbook.running.read_ahead import fetch_reads
 from runbook.steps import services
 
 if TYPE_CHECKING:
@@ -43,14 +43,4 @@ def newer(
 
 
 def read_ahead(self: Hosts, reads: Callable[[HostParameters], Reads]) -> None:
-    """Fetch the facts among `reads`, and those of the steps there, in one execution. Scripts are left out."""
-    members = {member.name: member for member in self}
-    self.examine(lambda host: host.load(_facts_of(reads(members[host.name]))))
-
-
-def _facts_of(reads: Reads) -> Iterable[Fact[object]]:
-    for read in reads:
-        if isinstance(read, Step):
-            yield from read.needed_facts
-        elif isinstance(read, Fact):
-            yield read
+    fetch_reads(self, reads)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from runbook._util.numbering import is_chapter_number
+
 FURTHER_GATES = "If tasks move to a host before its turn, the apply asks again."
 """Follows the gates of a plan that end tasks. Their successors may start on the host that is changed next."""
 
@@ -21,7 +23,7 @@ def first(names: Sequence[str], most: int) -> str:
 
 def chapter_heading(number: str, title: str) -> str:
     """Return `4 Marathon` for a chapter, and only the title for an operation, whose `number` is its name."""
-    return f"{number} {title}" if number.isdecimal() else title
+    return f"{number} {title}" if is_chapter_number(number) else title
 
 
 def size(count: int | None) -> str:
@@ -66,9 +68,9 @@ def clock(seconds: float) -> str:
 def chapter_name(number: str, title: str) -> str:
     """Return `chapter 6 MySQL`, because a bare number reads as a count. The `number` of an operation is its name."""
     name = f"{number} {title}".rstrip()
-    return f"chapter {name}" if number.isdecimal() else name
+    return f"chapter {name}" if is_chapter_number(number) else name
 
 
 def chapter_ending(number: str, title: str, outcome: str) -> str:
     """Return `chapter 6 MySQL: changed`; for an operation, `backup changed`."""
-    return f"{chapter_name(number, title)}: {outcome}" if number.isdecimal() else f"{number} {outcome}"
+    return f"{chapter_name(number, title)}: {outcome}" if is_chapter_number(number) else f"{number} {outcome}"

@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 
 from runbook import outcomes
+from runbook._util.numbering import is_chapter_number
 from runbook.outcomes import Outcome
 from runbook.records import journal, record
 from runbook.records.coverage import Coverage
@@ -104,7 +105,7 @@ def _has_started_change(directory: Path) -> bool:
 
 def _subject(number: str) -> str:
     """Return `chapter 0`, since a bare number reads as a count; for an operation, its name."""
-    return f"chapter {number}" if number[:1].isdecimal() else number
+    return f"chapter {number}" if is_chapter_number(number[:1]) else number
 
 
 def _causes(history: History, directory: Path) -> Iterator[str]:

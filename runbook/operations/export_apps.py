@@ -9,16 +9,17 @@ from typing import Annotated
 import pandas as pd
 
 from runbook._util.wording import first
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.export.report.result import ExportReport
+from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.site.arguments import OperationArguments, SiteDirectory, one_of
 from runbook.views.tables import Table
 
 
-class ExportApps(Chapter):
+class ExportApps(Operation):
     """The apps of the running Marathon as files for Kubernetes or Compose. It changes no host in any mode."""
 
     number = "export_apps"

@@ -1,4 +1,4 @@
-"""The base class of operations that change a running cluster."""
+"""The base class of operations on a running cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ from runbook.views.tables import Table
 
 
 class Operation(Chapter):
-    """A chapter whose sections are procedures: several steps and checks that depend on their order."""
+    """A procedure on a running cluster, whose steps and checks may depend on their order. Its `number` is its name."""
+
+    is_operation = True
 
     def on(self, hosts: Iterable[HostParameters], site: Site | None = None) -> Hosts:
         """Return the connections to these hosts. `site`: the parameters that apply, if not those of the operation."""
@@ -54,16 +56,14 @@ class Operation(Chapter):
 
     def changes(self) -> Table:
         """Return the running section's steps that are not `ok`, in order."""
-        assert self._running is not None
-        steps = self._running.steps
+        section = self._chapter_run.sections.running
+        assert section is not None
+        steps = section.steps
         rows = [step for step in steps if step["status"] != Status.OK]
         counts = ", ".join(f"{count} {status}" for status, count in Counter(step["status"] for step in steps).items())
         caption = f"{plural(len(steps), 'step')}: {counts}" if steps else "nothing to do"
         frame = pd.DataFrame(rows, columns=["host", "step", "status", "summary"])
         return StepTable(frame, caption, states=("status",), headings={"host": "where"})
-
-    # the released names
-    _on, _include, _api, _ask, _agree, _await, _changes = on, include, Chapter.run_step, ask, agree, wait_until, changes
 
 
 def completeness(site: Site, roles: Collection[Role] = tuple(ROLES)) -> CheckOutcome:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
-from abc import abstractmethod
+from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -38,7 +38,7 @@ class Page(Protocol):
         """End the threads that read for the page."""
 
 
-class PageChapter(Chapter):
+class PageChapter(Chapter, ABC):
     """A session with a page.
 
     In mode `plan` actions show what they would do. In mode `apply` each action asks for approval at a gate on the page,
@@ -49,6 +49,7 @@ class PageChapter(Chapter):
     is killed, the record stays open, and shows the session and a running action as died.
     """
 
+    is_operation = True
     takes_lock = False  # each action takes it: a session may stay open for days
     ends_with_error = False  # the page shows the error of an action, and accepts the next one
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import first
 from runbook.outcomes import Outcome
 from runbook.records.history import ChapterHistory, History, SectionHistory, last_runs
@@ -51,7 +52,7 @@ class Coverage:
         """Return what a record covers."""
         options, selection = history.inputs.get("options") or {}, history.inputs.get("selection")
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
-        if any(number.isdecimal() for number in coverage.chapters):
+        if any(is_chapter_number(number) for number in coverage.chapters):
             hosts = history.opened["parameters"].get("hosts", ())
             coverage = replace(coverage, read_only=[host["name"] for host in hosts if host.get("read_only")])
         if selection is None:  # before format 4, a record names only the chapters that ran

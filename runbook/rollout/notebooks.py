@@ -17,6 +17,7 @@ from papermill.parameterize import parameterize_notebook
 
 from runbook import own
 from runbook._util.hashing import file_sha256
+from runbook._util.numbering import is_chapter_number
 from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.rollout import loaded, outline
@@ -42,7 +43,8 @@ class Notebook:
     @property
     def number(self) -> str:
         """The number of the chapter in the document: `1` for `01_zookeeper.ipynb`; for an operation, its name."""
-        return str(int(self.path.name[:2])) if self.path.name[:2].isdecimal() else self.path.stem
+        prefix = self.path.name[:2]
+        return str(int(prefix)) if is_chapter_number(prefix) else self.path.stem
 
     @property
     def name(self) -> str:

@@ -9,6 +9,7 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import duration
 from runbook.outcomes import Outcome
 from runbook.records import files, record
@@ -92,7 +93,7 @@ class WorkspaceState:
 
         `verify` depends on no other chapter, and neither do the notebooks in `operations/`.
         """
-        if mode is Mode.VERIFY or not number.isdigit():
+        if mode is Mode.VERIFY or not is_chapter_number(number):
             return ""
         earlier = (chapter for chapter in self.chapters if chapter.number < int(number))
         names = ", ".join(chapter.title for chapter in earlier if not chapter.passed(mode))
@@ -165,7 +166,7 @@ def shipped_sections(kind: str, number: str) -> tuple[str, ...]:
     """Return the sections that the package's notebook of a chapter calls; none if it opens no class named `kind`."""
     from runbook.workspace.layout import FILES  # imports jinja2, which a starting kernel does not need
 
-    pattern = f"{int(number):02}_*.ipynb" if number.isdecimal() else f"operations/{glob.escape(number)}.ipynb"
+    pattern = f"{int(number):02}_*.ipynb" if is_chapter_number(number) else f"operations/{glob.escape(number)}.ipynb"
     notebooks = (path for path in (FILES / "notebooks").glob(pattern) if f"{kind}.open(" in path.read_text("utf-8"))
     return next(map(outline.sections_of, notebooks), ())
 

@@ -23,7 +23,7 @@ import msgspec
 import pytest
 import urllib3
 
-from runbook import chapter, settings
+from runbook import settings
 from runbook._util import concurrency
 from runbook.errors import HostUnreachable, RunbookError
 from runbook.facts.fact import AnyFact
@@ -31,12 +31,16 @@ from runbook.facts.host import FactBatch
 from runbook.operations.backup import configuration
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
+from runbook.records import record
 from runbook.remote.engine import fetching
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import Frame, Piece, Transcript
+from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
+from runbook.running import sections
+from runbook.running.diagnosis import SectionDiagnosis
 from runbook.services.common import zookeeper_session
 from runbook.services.common.http import client as http
 from runbook.services.mesos.master import chapter as mesos
@@ -277,9 +281,9 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
         patch.setattr(http, "RoutedPools", lambda **options: set())
         patch.setattr(subprocess, "Popen", _reboot)
         patch.setattr("runbook.operations.drain.chapter.command_lock", lambda site, host: nullcontext())
-        patch.setattr(chapter.record, "history_of", lambda directory: World.process.record.history)
+        patch.setattr(record, "history_of", lambda directory: World.process.record.history)
         patch.setattr(Recording, "open", _recording)
-        patch.setattr(chapter.Channel, "of_environment", lambda: _NO_DISPLAY)
+        patch.setattr(Channel, "of_environment", lambda: _NO_DISPLAY)
         patch.setattr(Site, "load", _load)
         patch.setattr(Site, "check_files", _ignore)
         patch.setenv("MODEL_PASSWORD", "a-password-of-the-model")
@@ -289,9 +293,9 @@ def installed() -> Iterator[pytest.MonkeyPatch]:
             patch.setattr(kind, "needed_facts", ())
             patch.setattr(kind, "plan_on", _ignore)
         # What only explains or displays something takes most of the time.
-        patch.setattr(chapter.Chapter, "_diagnose", _ignore)
-        patch.setattr(chapter.Chapter, "_report_causes", _ignore)
+        patch.setattr(SectionDiagnosis, "explain", _ignore)
+        patch.setattr(SectionDiagnosis, "report_causes", _ignore)
         patch.setattr(mesos, "display", _ignore)
-        patch.setattr(chapter, "display", _ignore)
-        patch.setattr(chapter, "_show", _raise_unexpected)
+        patch.setattr(sections, "display", _ignore)
+        patch.setattr(sections, "_show", _raise_unexpected)
         yield patch

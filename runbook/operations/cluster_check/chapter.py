@@ -13,7 +13,7 @@ from runbook.causes import ClusterReading, baseline
 from runbook.causes.baseline import Baseline
 from runbook.causes.diagnosis import check_everything, for_site
 from runbook.causes.thresholds import Thresholds
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.errors import DriftFound
 from runbook.facts import Found
 from runbook.facts.system import ProgramVersion
@@ -21,12 +21,13 @@ from runbook.findings import Finding, Findings, Severity
 from runbook.operations.cluster_check import access, backups
 from runbook.operations.cluster_check.measured import measured
 from runbook.operations.cluster_check.verdict import verdict
+from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.modes import Mode
 from runbook.views.headroom import Gauge, Headroom
 
 
-class ClusterCheck(Chapter):
+class ClusterCheck(Operation):
     """What will fail soon on a running cluster. It changes nothing in any mode."""
 
     number = baseline.CHAPTER

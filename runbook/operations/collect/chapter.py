@@ -14,7 +14,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural, size
 from runbook.causes import ClusterReading
 from runbook.causes.diagnosis import find_causes
-from runbook.chapter import Chapter, section
+from runbook.chapter import section
 from runbook.errors import CheckFailed
 from runbook.events import emit_progress
 from runbook.findings import Finding, Findings
@@ -23,6 +23,7 @@ from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import masked
 from runbook.operations.collect.sources import container_variables, containers_of, log_directories, sources, variables
 from runbook.operations.collect.timeline import HostClock, Incident, incidents
+from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.hosts import Output
 from runbook.remote.probes import skew
@@ -55,7 +56,7 @@ class Extent:
     most: int
 
 
-class CollectDiagnostics(Chapter):
+class CollectDiagnostics(Operation):
     """A diagnostic bundle of the whole cluster. It changes nothing in any mode."""
 
     number = "collect"

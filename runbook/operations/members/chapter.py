@@ -85,7 +85,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Also refuse a change that is not safe."""
         super().configure(*values, **given)
         self._transition = Transition.of(self.site, self.arguments.previous, self.arguments.lost)
-        self._reachable = with_former_hosts(self.site, self._transition.previous)
+        self._chapter_run.reachable = with_former_hosts(self.site, self._transition.previous)
         self.site.check_files([role for role in ROLES if self._transition.joining(role)])
 
     @section("1", "What joins and what leaves")
@@ -265,7 +265,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         if not self.site.having("marathon"):
             return Findings(self.site.name, ())
         with masters_of(self.site) as clients, Marathon.of(self.site) as marathon:
-            findings = stranded_tasks(clients.cluster(), marathon.tasks(), host_names(self._reachable), time.time())
+            findings = stranded_tasks(
+                clients.cluster(), marathon.tasks(), host_names(self._chapter_run.reachable), time.time()
+            )
         return Findings(self.site.name, tuple(findings))
 
     def _count_voters(self, hosts: Members, needed: int) -> None:

@@ -81,7 +81,7 @@ class MoveRegistry(Operation):
         super().configure(*values, **given)
         previous = self.arguments.previous
         self._previous = previous_site(self.site, previous)
-        self._reachable = with_former_hosts(self.site, self._previous)
+        self._chapter_run.reachable = with_former_hosts(self.site, self._previous)
         self._prefix = f"{self._previous.registry_address}/"
         old, new = ([host.name for host in site.having("registry")] for site in (self._previous, self.site))
         with Validation() as validation:
@@ -93,7 +93,7 @@ class MoveRegistry(Operation):
             if not (self._lost.names or set(new) <= {host.name for host in self._previous.having("docker")}):
                 hint = "give it the role docker first, with the operation change_members"
                 validation.refuse("previous", f"{new[0]} does not run Docker yet", hint)
-            for host in self._reachable.hosts:
+            for host in self._chapter_run.reachable.hosts:
                 if (
                     host.read_only
                     and host.name not in self._lost.names

@@ -1,6 +1,6 @@
 """The part of the runbook that a rollout runs: its range of sections, its hosts, and what an earlier attempt completed.
 
-A rollout passes its scope to its Jupyter kernels in an environment variable, and `Chapter` reads it there.
+A rollout passes its scope to its Jupyter kernels in an environment variable, and `ChapterRun` reads it there.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class Scope:
     notebook: str = ""
 
     of_open_chapter: ClassVar[Scope | None] = None
-    """The scope of the chapter that is open in this process. `Chapter` sets it."""
+    """The scope of the chapter that is open in this process. `ChapterRun` sets it."""
 
     @classmethod
     def of_options(cls, options: Mapping[str, Any]) -> Self:

@@ -84,7 +84,7 @@ class MySql(ChapterWithApps):
         CheckFailed if a prerequisite of 6.3 is not met; and ApplyFailed with the causes found in Marathon, Mesos and
         the log of an exited container.
         """
-        if "6.1" not in self._called or "6.1" in self._outside:
+        if "6.1" not in self._chapter_run.itinerary.called or "6.1" in self._chapter_run.itinerary.outside:
             self._show_refused_login()
         step = DeployedMySql(self.site, self._app(), self.hosts(), deadline=deadline)
         return step.run(self.mode, self.hosts().approval)

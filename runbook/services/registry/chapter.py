@@ -109,7 +109,7 @@ class RegistryChapter(ChapterWithApps):
         trusts = self._trusts()
         unused = dict(trusts)  # all hosts are read at once for the first plan, and each one again for a later plan
         due: frozenset[str] = frozenset()
-        if self.mode is Mode.PLAN and not self._is_included:
+        if self.mode is Mode.PLAN and not self._chapter_run.is_included:
             selected = (trusts[host.name] for host in self.dockers.selected())
             if not all(trust.judge(self.site, current, self._ca)[0] for current in selected):
                 due = due_apps(self.site)
@@ -117,7 +117,7 @@ class RegistryChapter(ChapterWithApps):
         def trust_steps(host: HostParameters) -> Sequence[Step]:
             current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
             # An operation that includes this section starts no app before it.
-            tasks = None if self._is_included else ExpectedTasks.on(self.site, host, due)
+            tasks = None if self._chapter_run.is_included else ExpectedTasks.on(self.site, host, due)
             return steps.trust_steps(self.site.on(host), current, self.mode, self._ca, tasks=tasks)
 
         return one_at_a_time(self.dockers.for_daemons(), trust_steps, trusts, "trust in the registry")
@@ -285,7 +285,7 @@ class RegistryChapter(ChapterWithApps):
     def _require_registry_left_out(self) -> None:
         """Before Docker is restarted, check what 7.4 needs of a registry that `--hosts` keeps from being changed."""
         is_left_out = self.members.managed() and not self.members.selected()
-        if self.mode is Mode.VERIFY or not is_left_out or self._scope.last or self._is_included:
+        if self.mode is Mode.VERIFY or not is_left_out or self._chapter_run.scope.last or self._chapter_run.is_included:
             return
 
         def answers() -> CheckOutcome:

@@ -71,7 +71,7 @@ class ZooKeeper(Chapter):
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
-        if self.mode is not Mode.VERIFY and not self._is_included:
+        if self.mode is not Mode.VERIFY and not self._chapter_run.is_included:
             running = self._running_members()
             refuse_partial_list(self.site, running)
             refuse_split(self.site, running)
@@ -260,7 +260,8 @@ class ZooKeeper(Chapter):
         offers are an active check. Raises CheckFailed, and GateRefused if the leader would have to abdicate.
         """
         before = self.stored("marathon") or {}
-        restarted = self._restarted or self._scope.attempt > 1  # an earlier attempt may have restarted members
+        is_resumed = self._chapter_run.scope.attempt > 1
+        restarted = self._restarted or is_resumed  # an earlier attempt may have restarted members
         if self.mode is Mode.APPLY and not restarted:
             return without_restart(self.site)
         if self.mode is Mode.APPLY and before.get("absent"):

@@ -125,7 +125,7 @@ def run_notebook(
         patch.setattr("runbook.remote.checks.poll", poll_longer)
         patch.setattr(services, "STEADY", BRIEFLY)
         if isinstance(chapter, int) and mode != "apply":
-            patch.setattr("runbook.chapter.is_batch", lambda: True)
+            patch.setattr("runbook.running.run.is_batch", lambda: True)
         for cell in nbformat.read(path, as_version=4).cells:
             if cell.cell_type == "code":
                 exec(cell.source, variables)

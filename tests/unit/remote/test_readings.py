@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from runbook.remote.read_ahead import Reads
 
-from runbook import chapter
 from runbook.chapter import Chapter, section
 from runbook.errors import SecretError
 from runbook.facts import Unknown
@@ -70,7 +69,7 @@ def begin(fleet: Fleet, working_directory: Path, monkeypatch: pytest.MonkeyPatch
         mode: str = "verify", *, kind: type[Reader] = Reader, batch: bool = True, fact: str = "old", **options: Any
     ) -> Reader:
         monkeypatch.setattr(Reader, "home", fleet["node1"].home, raising=False)
-        monkeypatch.setattr(chapter, "is_batch", lambda: batch)
+        monkeypatch.setattr("runbook.running.run.is_batch", lambda: batch)
         monkeypatch.setattr(Site, "load", lambda path: fleet.site())
         (fleet["node1"].home / "fact").write_text(fact)
         reader = kind.open("site.yml", mode, **options)

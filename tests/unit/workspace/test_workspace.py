@@ -45,8 +45,8 @@ class MasterPractice(chapter_module.Chapter):
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The record of a workspace with three chapters, which this process continues like a kernel of JupyterLab."""
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
-    monkeypatch.setattr("runbook.chapter.is_interactive", lambda: True)
-    monkeypatch.setattr("runbook.chapter.injected_names", list)
+    monkeypatch.setattr("runbook.running.record.is_interactive", lambda: True)
+    monkeypatch.setattr("runbook.running.opening.injected_names", list)
     site = Site.load(SITE)
     recording = Recording.open(site, Mode.APPLY, tmp_path / "outputs", print, takes_lock=False)
     originals = chapters(tmp_path / "notebooks", "nothing_to_do", "changes", "fails")

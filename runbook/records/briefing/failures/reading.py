@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 
 from runbook import outcomes
+from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import chapter_name
 from runbook.errors import HINT, RERUN, RUN_AGAIN
 from runbook.findings import Finding, Severity
@@ -49,7 +50,7 @@ def _specific(hint: str | None) -> str:
 
 
 def _place(chapter: ChapterHistory, section: SectionHistory | None = None) -> str:
-    if section is not None and section.number and chapter.number.isdecimal():
+    if section is not None and section.number and is_chapter_number(chapter.number):
         return f"section {section.number}"
     if section is not None and section.title:
         return section.title

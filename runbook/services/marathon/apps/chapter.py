@@ -65,11 +65,13 @@ class ChapterWithApps(Chapter):
         Notebooks of earlier releases lack that cell. Outside a rollout, `finish` deploys nothing: in apply mode it
         records the apps as skipped. An operation or another chapter that opens this one leaves the apps alone.
         """
-        self._refuse_closed()
+        self._chapter_run.refuse_closed()
         self._remove_temporary()
-        in_rollout = self._scope.span is not None
-        is_whole = self._scope.notebook == self.number if in_rollout else self.DEPLOYS in self._called
-        if is_whole and self.OWN_APPS not in self._called and self._own_keys:
+        scope = self._chapter_run.scope
+        called = self._chapter_run.itinerary.called
+        in_rollout = scope.span is not None
+        is_whole = scope.notebook == self.number if in_rollout else self.DEPLOYS in called
+        if is_whole and self.OWN_APPS not in called and self._own_keys:
             if self.mode is Mode.APPLY and not in_rollout:
                 self._skip_own_apps()
             elif result := self.own_apps():
@@ -89,7 +91,7 @@ class ChapterWithApps(Chapter):
 
     def _unless_left_out(self, outcome: CheckOutcome, app: Callable[[], App]) -> CheckOutcome:
         """Return `outcome`, or `not evaluated` if it fails while `--hosts` skips a change of the app."""
-        if outcome.holds or not self._scope.hosts or self.mode is Mode.VERIFY:
+        if outcome.holds or not self._chapter_run.scope.hosts or self.mode is Mode.VERIFY:
             return outcome
         with Marathon.of(self.site) as marathon:
             current, differences = marathon.compare(app())
@@ -142,7 +144,7 @@ class ChapterWithApps(Chapter):
                 emit_note(Note.warning(text))
 
     def _remove_leftover(self, listing: AppListing) -> tuple[StepResult, ...]:
-        if self.TEMPORARY is None or self._scope.hosts:
+        if self.TEMPORARY is None or self._chapter_run.scope.hosts:
             return ()
         try:
             app = listing.find(self.TEMPORARY)

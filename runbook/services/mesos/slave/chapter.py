@@ -77,7 +77,7 @@ class MesosSlaves(MesosChapter):
         self._foreseen = None
         if not is_batch():  # a person may wait between two cells
             return None
-        follows_forecast = self._called[-2:-1] == ["3.2 forecast"]
+        follows_forecast = self._chapter_run.itinerary.called[-2:-1] == ["3.2 forecast"]
         return foreseen if follows_forecast else None
 
     @section("3.2 registration", "Every slave is registered")

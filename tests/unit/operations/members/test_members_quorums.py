@@ -244,6 +244,6 @@ def test_tasks_of_a_lost_host_are_reported_at_the_end(monkeypatch: pytest.Monkey
     monkeypatch.setattr(Masters, "cluster", lambda _: ClusterState.of({}))
     monkeypatch.setattr(Marathon, "tasks", lambda _: [task])
     members = operation(FIVE, with_roles(THREE, node1=("marathon",)), "node5")
-    members._reachable = FIVE
+    members._chapter_run.reachable = FIVE
     with pytest.raises(DriftFound, match=r"node5: .* lists 1 task \(/hello\) .* gives up on it at \d\d:\d\d UTC"):
         members.complete()

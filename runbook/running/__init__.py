@@ -1,0 +1,13 @@
+"""What happens behind the methods of a `Chapter`. Begin with `run`, which holds the other parts together.
+
+- `opening`: validate the notebook's parameters, and load the site
+- `record`: the journal of the open chapter, and its hold on the lock of the cluster
+- `connections`: the hosts, with the approvals and limits of this run
+- `calls`: what `@section` does around a method; `sections`: the start, the errors and the end of a section
+- `resuming`: sections that are skipped, and values that outlast an attempt
+- `kept_facts`, `read_ahead`: when a chapter uses the cache of facts
+- `diagnosis`: the causes of a failed section
+- `ending`: the summary, and the error of a chapter that did not pass
+
+`Chapter` is a layer above. `protocol` lists what these modules may use of it.
+"""

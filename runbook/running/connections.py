@@ -1,0 +1,44 @@
+"""The hosts of a chapter, under the approvals and limits of its run."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from runbook.records import record
+from runbook.remote.engine.guarding import rules_of
+from runbook.remote.engine.targets import Targets
+from runbook.remote.engine.undo_log import UndoLog
+from runbook.remote.gates.approval import Approval
+from runbook.remote.hosts import Hosts
+from runbook.rollout.supervision import Supervisor, Terms
+from runbook.running.protocol import Runnable
+from runbook.site import Site
+
+
+def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, supervisor: Supervisor | None) -> Hosts:
+    """Return the hosts of `site` for a chapter's steps. Each is connected when it is first used."""
+    hosts = Hosts.of(site, mode=chapter.mode, yes=chapter.yes)
+    return replace(
+        hosts,
+        record=chapter.directory.name,
+        approval=_approval(chapter, hosts, terms, supervisor),
+        targets=replace(targets, read_only=hosts.targets.read_only),
+        refuses_read_only=chapter.is_operation,  # an operation must not do a part of its work
+        choices=chapter.choices,
+        rolls_back=terms.rolls_back,
+        undo=UndoLog(lambda: record.history_of(chapter.directory).undo_log),
+    )
+
+
+def _approval(chapter: Runnable, hosts: Hosts, terms: Terms, supervisor: Supervisor | None) -> Approval:
+    approval = replace(
+        hosts.approval,
+        consent=terms.consent,
+        terminal=supervisor.ask if supervisor and terms.terminal else None,
+        count_tasks=lambda: rules_of(hosts, "marathon").count_tasks(),
+    )
+    if chapter.site.allowed_signers is None:
+        return approval
+    from runbook.records.approvals import SecondApproval
+
+    return replace(approval, second=SecondApproval(chapter.directory, chapter.site.allowed_signers))

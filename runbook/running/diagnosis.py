@@ -1,0 +1,61 @@
+"""Show why a section has failed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeVar, cast
+
+from IPython.display import display
+
+from runbook.errors import RERUN, ApplyFailed, CheckFailed
+from runbook.facts.cache import cache
+from runbook.remote.first_pass import require_fresh_facts
+from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
+from runbook.running.protocol import Runnable
+
+if TYPE_CHECKING:
+    from runbook.findings import Findings
+
+Result = TypeVar("Result")
+
+
+class SectionDiagnosis:
+    """Asks a chapter for the causes of its failures."""
+
+    def __init__(self, chapter: Runnable) -> None:
+        self.chapter = chapter
+        self._has_sought_causes = False
+
+    def call(self, section: str, method: Callable[[], Result]) -> Result:
+        """Return what `method` returns, and add the causes to the error of a step or a check.
+
+        In `verify` mode, failed steps raise nothing: the results of all hosts are returned.
+        """
+        try:
+            return method()
+        except (ApplyFailed, CheckFailed) as error:
+            if self.chapter.mode is Mode.VERIFY and isinstance(error.result, ApplyResult):
+                return cast(Result, error.result)
+            require_fresh_facts()
+            findings = self.explain(section, error)
+            if not findings:
+                raise
+            display(findings)
+            raise error.explained(findings, RERUN) from error
+
+    def explain(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:
+        """Return the chapter's explanation of an error."""
+        return self.chapter.explain_failure(section, error)
+
+    def report_causes(self) -> None:
+        """Show and record why a verify fails. Its failed checks raise nothing, and one search serves all sections."""
+        from runbook.records import results  # imports pandas, which some chapters do without
+
+        if self._has_sought_causes or not self.chapter.areas:
+            return
+        self._has_sought_causes = True
+        cache.close()
+        if findings := self.chapter.find_causes():
+            display(findings)
+            results.record("Causes", findings)

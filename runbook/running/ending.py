@@ -1,0 +1,42 @@
+"""How a chapter has ended. That follows from its sections, never from what papermill or another runner reports."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from runbook import outcomes
+from runbook.errors import RERUN, ChapterFailed, DriftFound
+from runbook.outcomes import Outcome
+from runbook.records.history import ChapterHistory, SectionHistory, last_runs
+from runbook.records.summary import Summary
+from runbook.remote.modes import Mode
+from runbook.rollout.resuming.scope import Scope
+from runbook.running.protocol import Runnable
+
+REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
+
+
+def summarize(chapter: Runnable, scope: Scope, started: Sequence[SectionHistory], not_run: list[str] | None) -> Summary:
+    """Return the summary of a chapter. Of a section that was `started` several times, the last run counts."""
+    sections = last_runs(started)
+    initial = scope.outcome if chapter.ends_with_error else Outcome.OK  # a page need not run any action
+    outcome = outcomes.of_chapter((initial, *(section.outcome for section in sections)))
+    history = ChapterHistory(chapter.number, chapter.title, chapter.mode, outcome, sections=sections, not_run=not_run)
+    summary = Summary(history, chapter.directory, scope.selection())
+    if chapter.is_operation or scope.span is not None:  # a rollout names the read-only hosts once, at its end
+        return summary
+    return replace(summary, read_only=[host.name for host in chapter.site.hosts if host.read_only])
+
+
+def raise_unless_passed(chapter: Runnable, summary: Summary) -> None:
+    """Raise ChapterFailed or DriftFound with the failures and the differences of all sections, if there are any."""
+    history = summary.chapter
+    hosts = [host.name for host in chapter.site.hosts]
+    differences = history.differences(hosts) if chapter.mode is Mode.VERIFY else []
+    heading = f"{chapter.number} {chapter.title}: {history.outcome}"
+    message = "\n".join([heading, *history.failures(hosts), *differences])
+    if history.outcome.is_failure:
+        raise ChapterFailed(message, RERUN, result=summary)
+    if history.outcome is Outcome.DRIFT:
+        raise DriftFound(message, REMOVE_DRIFT, result=summary)

@@ -1,0 +1,59 @@
+"""What is validated before a chapter has a lock or a record: the parameters of its notebook, and its site."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from IPython.core.getipython import get_ipython
+
+from runbook._util.interactive import is_interactive
+from runbook._util.names import unknown
+from runbook._util.paths import from_notebook
+from runbook.errors import ParameterError, Problem
+from runbook.remote.modes import Mode
+from runbook.running.protocol import Runnable
+from runbook.site import Site
+from runbook.site.arguments import NOTEBOOK
+from runbook.site.own import sections_of
+
+
+def load_site(kind: type[Runnable], site_file: str | Path) -> Site:
+    """Return the site of a parameter file. Raises ParameterError if it lacks what this kind of chapter needs."""
+    site = Site.load(from_notebook(site_file))
+    if missing := site.lacking(kind.number, kind.needs):
+        raise ParameterError(missing)
+    site.check_secrets({kind.number})
+    for declared in sections_of(kind):
+        declared.of(site)  # validates that section of `own`
+    return site
+
+
+def notebook_problems(mode: object, yes: object, active_checks: object, accepted: frozenset[str]) -> list[Problem]:
+    """Return a problem for each invalid value, and for each parameter of the notebook that is not `accepted`."""
+    problems = []
+    if mode not in list(Mode):
+        problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
+    for name, value in {"yes": yes, "active_checks": active_checks}.items():
+        if not isinstance(value, bool):
+            problems.append(Problem(NOTEBOOK, 0, name, f"expected true or false, got {value!r}", "use True or False"))
+    if not is_interactive():
+        problems += unknown(injected_names(), accepted, NOTEBOOK)
+    return problems
+
+
+def injected_names() -> list[str]:
+    """Return the names of plain values in the namespace of the notebook.
+
+    When a chapter is opened, the cells before it have only bound its parameters and imports. Any other plain value was
+    injected by papermill, which only warns about parameters that a notebook does not have.
+    """
+    shell = get_ipython()
+    if shell is None:
+        return []
+    return [
+        name
+        for name, value in shell.user_ns.items()
+        if isinstance(value, str | int | float | list | dict | tuple | None)
+        and name not in shell.user_ns_hidden
+        and not name.startswith("_")
+    ]

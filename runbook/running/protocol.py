@@ -1,0 +1,53 @@
+"""A chapter, as the modules of this package see it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import TYPE_CHECKING, ClassVar, Protocol
+
+if TYPE_CHECKING:
+    from runbook.causes import Area
+    from runbook.errors import ApplyFailed, CheckFailed
+    from runbook.findings import Findings
+    from runbook.records.history import SectionHistory
+    from runbook.remote.engine.choices import Choices
+    from runbook.remote.hosts import Hosts
+    from runbook.remote.modes import Mode
+    from runbook.site import HostParameters, Role, Site
+
+
+class Runnable(Protocol):
+    """The members of `runbook.chapter.Chapter` that a run uses. They are documented there."""
+
+    number: ClassVar[str]
+    title: ClassVar[str]
+    needs: ClassVar[tuple[Role, ...]]
+    areas: ClassVar[tuple[Area, ...]]
+    is_operation: ClassVar[bool]
+    takes_lock: ClassVar[bool]
+    ends_with_error: ClassVar[bool]
+
+    site: Site
+    mode: Mode
+    yes: bool
+    directory: Path
+    choices: Choices
+
+    @property
+    def may_act(self) -> bool: ...
+
+    def hosts(self) -> Hosts: ...
+
+    def section(self, number: str, title: str, call: str) -> AbstractContextManager[SectionHistory]: ...
+
+    def examine_site(self) -> None: ...
+
+    def expected_reads(self, host: HostParameters) -> Iterable[object]: ...
+
+    def explain_failure(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None: ...
+
+    def find_causes(self) -> Findings: ...
+
+    def close(self) -> None: ...

@@ -1,0 +1,187 @@
+"""The life of a chapter: begin, run sections, finish, close."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, ClassVar
+
+from runbook import events
+from runbook._util import exit_handlers
+from runbook._util.interactive import is_batch
+from runbook._util.stdio import print_note
+from runbook.errors import RecordError, RunbookError
+from runbook.outcomes import Outcome
+from runbook.records.history import SectionHistory
+from runbook.records.summary import Summary
+from runbook.remote import changing
+from runbook.remote.ssh import routes
+from runbook.rollout.resuming.scope import Scope
+from runbook.rollout.supervision import Supervisor, Terms
+from runbook.running import ending
+from runbook.running.diagnosis import SectionDiagnosis
+from runbook.running.kept_facts import FactKeeping
+from runbook.running.protocol import Runnable
+from runbook.running.record import ChapterRecord
+from runbook.running.resuming import Itinerary, StoredValues
+from runbook.running.sections import ChapterMisused, SectionLog
+
+if TYPE_CHECKING:
+    from runbook.remote.hosts import Hosts
+
+
+class ChapterRun:
+    """The state of one chapter, and the order in which its parts begin and end.
+
+    scope, terms: what the rollout asks of the chapter; without a rollout, the defaults.
+    reachable: the site whose hosts can be connected. An operation adds those that leave the site.
+    is_included: whether the chapter runs inside a section of another one, and so is never opened itself.
+    """
+
+    open_chapter: ClassVar[Runnable | None] = None
+    """A process has at most one open chapter. Opening another one, as rerunning a cell does, closes it."""
+
+    _record: ChapterRecord  # set by `begin`
+
+    def __init__(self, chapter: Runnable, *, expects_reads: bool) -> None:
+        self.chapter = chapter
+        self.scope = Scope.of_environment()
+        self.terms = Terms()
+        self.reachable = chapter.site
+        self.is_included = False
+        self.sections = SectionLog(chapter)
+        self.itinerary = Itinerary(self.scope)
+        self.values = StoredValues(chapter, self.scope)
+        self.facts = FactKeeping(chapter, self.scope, expects_reads=expects_reads)
+        self.diagnosis = SectionDiagnosis(chapter)
+        self._supervisor = Supervisor.of_environment()
+        self._hosts: Hosts | None = None
+
+    def inherit_choices(self) -> None:
+        """Give the chapter what a reviewed plan or an earlier attempt of its rollout has resolved."""
+        if self._supervisor is not None:
+            self.chapter.choices = self._supervisor.choices(self.chapter.number)
+
+    def begin(self, observe: Callable[[events.Event], None]) -> None:
+        """Take the lock, open the record, and examine the prerequisites. `observe` gets each event from now on."""
+        if ChapterRun.open_chapter is not None:
+            _abandon(ChapterRun.open_chapter)
+        self._record = ChapterRecord(self.chapter, observe)
+        self.chapter.directory = self._record.directory
+        ChapterRun.open_chapter = self.chapter
+        Scope.of_open_chapter = self.scope
+        exit_handlers.register(self.chapter.close)
+        self._record.write_start()
+        try:
+            self._prepare()
+        except Exception as error:
+            if isinstance(error, RunbookError):
+                self._record.write_end(Outcome.FAILED, reason=str(error))
+            self.chapter.close()
+            raise
+
+    def _prepare(self) -> None:
+        self._record.note_missing_chapters()
+        if self._supervisor is not None:
+            self.terms = self._supervisor.terms(self.chapter.number)
+            self.terms.refuse_edits(self.chapter.site)
+        self.facts.begin(self._supervisor, self.terms, is_batch=is_batch())
+        self.examine()
+
+    def begin_included(self, hosts: Hosts) -> None:
+        """Begin on the connections of another chapter, under its lock and in its record."""
+        self._hosts = hosts
+        self.is_included = True
+        self.examine()
+
+    def examine(self) -> None:
+        """Let the chapter validate its prerequisites."""
+        self.chapter.examine_site()
+
+    def hosts(self) -> Hosts:
+        """Return all hosts, on the same connections for each call."""
+        if self._hosts is None:
+            from runbook.running.connections import hosts_for  # a chapter that only uses HTTP need not load the engine
+
+            self._hosts = hosts_for(self.chapter, self.reachable, self.scope.targets, self.terms, self._supervisor)
+        return self._hosts
+
+    def refuse_closed(self) -> None:
+        """Raise ChapterMisused unless the chapter is open."""
+        if ChapterRun.open_chapter is not self.chapter:
+            hint = "rerun the cell that opens it, and in the end its last cell"
+            raise ChapterMisused(f"chapter {self.chapter.number} is closed: {hint}")
+
+    @contextmanager
+    def section(self, number: str, title: str, call: str) -> Iterator[SectionHistory]:
+        """Run what is inside as a section (`Chapter.section`)."""
+        self.refuse_closed()
+        self.sections.refuse_nesting(number)
+        routes.use(self.reachable)
+        self._record.renew_lock()
+        section = SectionHistory(number, title, self.chapter.mode, call=call or self._name_block(number))
+        self.itinerary.called.append(number)
+        with self.sections.recording(section, before_raising=self._close_in_batch):
+            yield section
+
+    def _name_block(self, number: str) -> str:
+        """Return the `call` of a section that is a `with` block."""
+        if is_batch():  # no cell is rerun, so each block counts
+            return f"block {self.itinerary.called.count(number)}"
+        return "block"
+
+    def _close_in_batch(self) -> None:
+        """Close a chapter whose error ends its notebook: the kernel has only seconds until it is killed."""
+        if self.chapter.ends_with_error and is_batch():
+            _abandon(self.chapter)
+
+    def observe(self, event: events.Event) -> None:
+        """Record an event under the running section. Raises LockHeld for a change that begins without the lock."""
+        kind = event["event"]
+        section = self.sections.running
+        event = {"event": kind, "chapter": self.chapter.number, "section": section.number if section else None, **event}
+        if kind == "progress":
+            self._record.show_progress(event)
+            return
+        if kind == changing.EVENT:
+            self._record.check_lock()
+        if section is not None:
+            self.sections.add(section, event)
+        self._record.append(event)
+
+    def finish(self) -> Summary:
+        """Record the outcome, close the chapter, and return its summary (`Chapter.finish`)."""
+        self.refuse_closed()
+        not_run = self.itinerary.not_run(self.chapter)
+        summary = ending.summarize(self.chapter, self.scope, self.sections.started, not_run)
+        self._record.write_end(summary.chapter.outcome, not_run=not_run, remarks=summary.limits() or None)
+        self.chapter.close()
+        ending.raise_unless_passed(self.chapter, summary)
+        return summary
+
+    def disconnect(self) -> None:
+        """Close the connections to the hosts."""
+        if self._hosts is not None:
+            self._hosts.close()
+
+    def close(self, release: Callable[[], None]) -> None:
+        """If the chapter is open, call `release`, and close the record even if that fails."""
+        if ChapterRun.open_chapter is not self.chapter:
+            return
+        ChapterRun.open_chapter = None
+        Scope.of_open_chapter = None
+        self.facts.end()
+        try:
+            release()
+        finally:
+            self._record.close()
+            # Last, so that the exit waits for a page that another thread closes.
+            exit_handlers.unregister(self.chapter.close)
+
+
+def _abandon(chapter: Runnable) -> None:
+    """Close a chapter. If its record cannot be closed, print the error: raising it could hide another error."""
+    try:
+        chapter.close()
+    except RecordError as error:
+        print_note(str(error))
