@@ -143,7 +143,8 @@ sys.meta_path.insert(0, _ReleasedFinder())
 def __getattr__(name: str) -> object:
     if name in _MODULES:
         return getattr(import_module(_MODULES[name]), name)
-    from runbook._released.importing import old_attribute
+    import_module("runbook._util")  # lets the finder load `_released`: doing so beside it could deadlock two threads
+    from runbook._released.lookup import old_attribute
 
     return old_attribute(__name__, name)
 

@@ -16,11 +16,11 @@ from types import CodeType, ModuleType
 from typing import Any
 
 from runbook._released import warn
-from runbook._released.modules import MODULES, NOW_PACKAGES, SPLIT
-from runbook._released.names import CLASSES, EXTENSIONS, MEMBERS, NAMES
+from runbook._released.lookup import OLD_PATHS, OldNames, resolve
+from runbook._released.modules import MODULES, NOW_PACKAGES
+from runbook._released.names import CLASSES, EXTENSIONS, MEMBERS
 
-_OLD_PATHS = {*MODULES, *SPLIT, *NAMES}
-_WITH_OLD_NAMES = _OLD_PATHS | {path.rpartition(".")[0] for path in _OLD_PATHS}
+_WITH_OLD_NAMES = OLD_PATHS | {path.rpartition(".")[0] for path in OLD_PATHS}
 
 
 def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
@@ -30,7 +30,7 @@ def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
     if name not in _WITH_OLD_NAMES and name not in CLASSES and name not in EXTENSIONS:
         return None
     spec = PathFinder.find_spec(name, path)
-    if spec is None:
+    if spec is None or spec.loader is None:  # without a loader: a directory that has only a `__pycache__` left
         return ModuleSpec(name, _FormerModuleLoader())  # type: ignore[arg-type]
     spec.loader = _AttachingLoader(spec)  # type: ignore[assignment]
     return spec
@@ -39,8 +39,12 @@ def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
 class _AliasLoader:
     """Imports a module that has moved. Its old path is the very same module."""
 
-    def create_module(self, spec: ModuleSpec) -> None:
-        return None
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        """Return a stand-in that has the module's names: another thread may get it before it is replaced."""
+        stand_in = ModuleType(spec.name)
+        module = import_module(MODULES[spec.name])
+        vars(stand_in)["__getattr__"] = partial(getattr, module)
+        return stand_in
 
     def exec_module(self, module: ModuleType) -> None:
         sys.modules[module.__name__] = import_module(MODULES[module.__name__])
@@ -61,6 +65,10 @@ class _FormerModuleLoader:
     def exec_module(self, module: ModuleType) -> None:
         _attach(module)
 
+    def get_code(self, name: str) -> CodeType:
+        """Return the code for `python -m`: none of these modules was a program."""
+        return compile("", name, "exec")
+
 
 class _AttachingLoader:
     """Imports one of today's modules with Python's own loader, and then adds what it once had."""
@@ -74,52 +82,19 @@ class _AttachingLoader:
 
     def exec_module(self, module: ModuleType) -> None:
         module.__loader__ = self._spec.loader = self._loader
+        vars(module).pop("__getattr__", None)  # a reload keeps the namespace
         self._loader.exec_module(module)
         _attach(module)
 
 
 def _attach(module: ModuleType) -> None:
     if module.__name__ in _WITH_OLD_NAMES:
-        vars(module)["__getattr__"] = partial(old_attribute, module.__name__)
+        vars(module)["__getattr__"] = OldNames(module)
     if module.__name__ in EXTENSIONS:
-        _resolve(EXTENSIONS[module.__name__])(module)
+        resolve(EXTENSIONS[module.__name__])(module)
     for kind in CLASSES.get(module.__name__, ()):
         for name, target in MEMBERS[kind].items():
             setattr(getattr(module, kind), name, _Member(f"{kind}.{name}", target))
-
-
-def old_attribute(module: str, name: str) -> Any:
-    """Return a name or a submodule that `module` once had. Raises AttributeError."""
-    if name in NAMES.get(module, {}):
-        successor, _, adapter = NAMES[module][name].partition(" by ")
-        warn(f"{module}.{name}", successor.replace(":", "."))
-        return _resolve(adapter or successor)
-    if f"{module}.{name}" in _OLD_PATHS:
-        return import_module(f"{module}.{name}")
-    for heir in map(import_module, _heirs(module, name)):
-        if hasattr(heir, name):
-            return getattr(heir, name)
-    raise AttributeError(f"module {module!r} has no attribute {name!r}")
-
-
-def _heirs(module: str, name: str) -> Sequence[str]:
-    """Return the modules that may have taken over `name` from `module`."""
-    if name.startswith("__"):
-        return ()
-    if module not in NOW_PACKAGES:
-        return SPLIT.get(module, ())
-    if importlib.util.find_spec(f"{module}.{name}"):
-        return ()  # `from package import module` asks for the attribute before it imports the module
-    return (MODULES[module],)
-
-
-def _resolve(name: str) -> Any:
-    """Return the object `module:attribute`; a module that begins with a dot is one of this package."""
-    import pkgutil
-
-    if name.startswith("."):
-        name = f"{__package__}{name}"
-    return pkgutil.resolve_name(name)
 
 
 class _Member:
@@ -131,8 +106,8 @@ class _Member:
 
     def __get__(self, instance: object, owner: type) -> Any:
         if instance is None:
-            return _resolve(self._adapter) if self._adapter else getattr(owner, self._successor, self)
+            return resolve(self._adapter) if self._adapter else getattr(owner, self._successor, self)
         warn(self._old, self._successor)
         if self._adapter:
-            return _resolve(self._adapter).__get__(instance, owner)
+            return resolve(self._adapter).__get__(instance, owner)
         return getattr(instance, self._successor)

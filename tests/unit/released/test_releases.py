@@ -171,6 +171,7 @@ def test_current_notebooks_load_no_adapter() -> None:
         "names",
         "modules",
         "importing",
+        "lookup",
         "chapter",
         "locks",
         "records",
