@@ -13,11 +13,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-from runbook._released import released_argument
-
-_accepts_remedy = released_argument("remedy", "hint")
-
-
 RERUN = "fix the errors above and rerun the chapter; completed steps are skipped"
 RUN_AGAIN = "fix the errors above, then run again; completed steps are skipped"
 HINT = "\n  hint: "
@@ -48,7 +43,6 @@ class RunbookError(Exception):
 
     parts = ErrorParts()
 
-    @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message, hint)
         self.message = message
@@ -86,7 +80,6 @@ class ResultError(RunbookError):
     displayed = False
     keeps_hint = False
 
-    @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None, *, result: object = None) -> None:
         super().__init__(message, hint)
         self.result = result
@@ -105,7 +98,6 @@ COMMAND_LINE = Path("command line")
 """The file name shown in a `Problem` with a command's option or argument."""
 
 
-@_accepts_remedy
 @dataclass(frozen=True, order=True)
 class Problem:
     """Something wrong in a parameter file: its place, a message, and a hint.
@@ -230,7 +222,6 @@ class GateRefused(ResultError):
 class ServiceError(RunbookError):
     """A service did not answer as expected. `answer` is its response (`services.common.http.Answer`), if any."""
 
-    @_accepts_remedy
     def __init__(self, message: str, hint: str | None = None, *, answer: object = None) -> None:
         super().__init__(message, hint)
         self.answer = answer
@@ -295,7 +286,6 @@ class AppExists(ServiceError):
 class AppLocked(ServiceError):
     """A running deployment locks the app (409). `deployments` holds the ids of the deployments."""
 
-    @_accepts_remedy
     def __init__(
         self, message: str, hint: str | None = None, *, answer: object = None, deployments: tuple[str, ...] = ()
     ) -> None:
@@ -361,7 +351,6 @@ class MountRefused(ServiceError):
 class TooManyRequests(ServiceError):
     """A registry, or a proxy in front of it, limits requests (429). `seconds` is how long to wait, if it was given."""
 
-    @_accepts_remedy
     def __init__(
         self, message: str, hint: str | None = None, *, answer: object = None, seconds: float | None = None
     ) -> None:

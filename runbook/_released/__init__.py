@@ -1,12 +1,12 @@
 """Names and calls of earlier releases. New code uses none of this; each use warns and names its successor.
 
 Begin with the two tables: `modules` lists every old path, which is an alias and does not warn, and `names` lists every
-old name and member. `importing` attaches both to a module when it is imported, so today's modules do not mention them.
+old name, member and argument. `importing` attaches both while a module is imported, so its source does not name them.
 An adapter is loaded when it is used. It stands in for a name whose successor differs in more than the name, and lives
 in the module of its subject, such as `mesos` or `steps`.
 
 Today's code refers to this package only where it must take part: `site` keeps lookups in a `Site` working; `records`,
-`locks` and `checkout` deal with files of earlier releases; `released_argument` keeps the old name of an argument.
+`locks` and `checkout` deal with files of earlier releases.
 """
 
 from __future__ import annotations

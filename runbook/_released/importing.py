@@ -15,19 +15,20 @@ from importlib.machinery import ModuleSpec, PathFinder
 from types import CodeType, ModuleType
 from typing import Any
 
-from runbook._released import warn
+from runbook._released import released_argument, warn
 from runbook._released.lookup import OLD_PATHS, OldNames, resolve
 from runbook._released.modules import MODULES, NOW_PACKAGES
-from runbook._released.names import CLASSES, EXTENSIONS, MEMBERS
+from runbook._released.names import ARGUMENTS, CLASSES, EXTENSIONS, MEMBERS
 
 _WITH_OLD_NAMES = OLD_PATHS | {path.rpartition(".")[0] for path in OLD_PATHS}
+_WITH_ANYTHING_OLD = {*_WITH_OLD_NAMES, *ARGUMENTS, *CLASSES, *EXTENSIONS}
 
 
 def find_spec(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
     """Return how to import the module `name` from the directories in `path`; None if it has nothing old."""
     if name in MODULES and name not in NOW_PACKAGES:
         return ModuleSpec(name, _AliasLoader())  # type: ignore[arg-type]
-    if name not in _WITH_OLD_NAMES and name not in CLASSES and name not in EXTENSIONS:
+    if name not in _WITH_ANYTHING_OLD:
         return None
     spec = PathFinder.find_spec(name, path)
     if spec is None or spec.loader is None:  # without a loader: a directory that has only a `__pycache__` left
@@ -92,6 +93,9 @@ def _attach(module: ModuleType) -> None:
         vars(module)["__getattr__"] = OldNames(module)
     if module.__name__ in EXTENSIONS:
         resolve(EXTENSIONS[module.__name__])(module)
+    for name, (old, new) in ARGUMENTS.get(module.__name__, {}).items():
+        accept_old = released_argument(old, new)
+        setattr(module, name, accept_old(getattr(module, name)))
     for kind in CLASSES.get(module.__name__, ()):
         for name, target in MEMBERS[kind].items():
             setattr(getattr(module, kind), name, _Member(f"{kind}.{name}", target))

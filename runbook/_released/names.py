@@ -179,6 +179,17 @@ CLASSES: dict[str, tuple[str, ...]] = {
 }
 """The classes of `MEMBERS` that each module defines."""
 
+ARGUMENTS: dict[str, dict[str, tuple[str, str]]] = {
+    "runbook.errors": dict.fromkeys(
+        ("RunbookError", "ResultError", "ServiceError", "AppLocked", "TooManyRequests", "Problem"), ("remedy", "hint")
+    ),
+    f"{_REGISTRY}.tables": {
+        "Survey": ("tagged", "images"),
+        **dict.fromkeys(("repositories_table", "tags_table", "layers_table"), ("found", "content")),
+    },
+}
+"""The functions and classes of each module that have a renamed argument: its old name, and its new one."""
+
 EXTENSIONS = {
     "runbook.chapter": ".chapter:extend_chapter",
     "runbook.operations.operation": ".chapter:extend_operation",

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 
 import humanize
 
-from runbook._released import released_argument
 from runbook._util.wording import size
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
 from runbook.services.common.typed_table import SPAN, TIME, Schema, typed_table
@@ -108,7 +107,6 @@ class TaggedImage:
         return ", ".join(dict.fromkeys(filter(None, names))) or None
 
 
-@released_argument("tagged", "images")
 @dataclass(frozen=True)
 class Survey:
     """Repositories and all their tags, as they were at the time `at` (seconds since 1970)."""
@@ -161,7 +159,6 @@ def _read_tag(registry: Registry, repository: str, tag: str) -> TaggedImage:
     return TaggedImage(repository, tag, own_digest, tuple(manifests), tuple(configs), problem, unreadable)
 
 
-@released_argument("found", "content")
 def repositories_table(content: Survey) -> pd.DataFrame:
     """Return the repositories, including those without tags, with the size and age of their images."""
     images: dict[str, list[TaggedImage]] = {name: [] for name in content.repositories}
@@ -178,7 +175,6 @@ def repositories_table(content: Survey) -> pd.DataFrame:
     )
 
 
-@released_argument("found", "content")
 def tags_table(content: Survey) -> pd.DataFrame:
     """Return the tags with their images. For an index, `layers` and `size` cover all images that it lists."""
     images = content.images
@@ -206,7 +202,6 @@ def tags_table(content: Survey) -> pd.DataFrame:
     )
 
 
-@released_argument("found", "content")
 def layers_table(content: Survey) -> pd.DataFrame:
     """Return the layers, the largest first, with the images that share them."""
     rows = [
