@@ -30,10 +30,11 @@ from runbook.pages.board.connections import Sources
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.page import BoardPage
 from runbook.pages.board.sources import Source
-from runbook.pages.board.state import MarathonState, MesosState, decode_state
+from runbook.pages.board.state import MarathonState, MesosState
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer
+from runbook.services.mesos.model import decode_state
 from runbook.site import Site
 
 ROUNDS = 5

@@ -3,7 +3,7 @@
 Begin with the two tables: `modules` lists every old path, which is an alias and does not warn, and `names` lists every
 old name, member and argument. `importing` attaches both while a module is imported, so its source does not name them.
 An adapter is loaded when it is used. It stands in for a name whose successor differs in more than the name, and lives
-in the module of its subject, such as `mesos` or `steps`.
+in the module of its subject, such as `mesos` or `steps`. `removed` lists the names without a successor.
 
 Today's code refers to this package only where it must take part: `site` keeps lookups in a `Site` working; `records`,
 `locks` and `checkout` deal with files of earlier releases.

@@ -13,8 +13,9 @@ from typing import Any
 from runbook._released import warn
 from runbook._released.modules import MODULES, NOW_PACKAGES, SPLIT
 from runbook._released.names import NAMES
+from runbook._released.removed import REMOVED, refusal
 
-OLD_PATHS = {*MODULES, *SPLIT, *NAMES}
+OLD_PATHS = {*MODULES, *SPLIT, *NAMES, *REMOVED}
 
 _STAR_IMPORT = ("IMPORT_STAR", "CALL_INTRINSIC_1")
 """The instruction of `from module import *`: in Python 3.11, and from 3.12 on. Source: the documentation of `dis`."""
@@ -35,7 +36,24 @@ class OldNames:
         # Tools take `__all__` for the module's interface, so only the statement gets the old names.
         if name == "__all__" and _instruction(caller) in _STAR_IMPORT:
             return _public_names(self._path)
+        if message := refusal(self._path, name):
+            if _instruction(caller) == "IMPORT_FROM":  # which would replace the message of an AttributeError
+                raise ImportError(message, name=self._path)
+            raise AttributeError(message)
         return old_attribute(self._path, name)
+
+
+class CallableModule(ModuleType):
+    """A module whose name was that of a function of its package in a still earlier release."""
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        package, _, name = self.__name__.rpartition(".")
+        return replaced(package, name)(*args, **kwargs)
+
+
+def make_callable(module: ModuleType) -> None:
+    """Let a module stand for the function of the same name too."""
+    module.__class__ = CallableModule
 
 
 def old_attribute(module: str, name: str) -> Any:

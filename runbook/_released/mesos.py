@@ -11,12 +11,9 @@ from typing import Any, Literal
 
 import pandas as pd
 
-from runbook._released import warn
+from runbook._released.known_failures import OF_MESOS, KnownFailure
 from runbook._released.marathon import basic
 from runbook._released.tables import table, widened
-from runbook.causes import Area
-from runbook.causes.catalogue import causes_of
-from runbook.causes.cause import in_general
 from runbook.errors import NoLeader, RunbookError
 from runbook.findings import Severity
 from runbook.remote.engine.probing import host_of
@@ -362,21 +359,6 @@ def fit_table(
 
 
 @dataclass(frozen=True)
-class KnownFailure:
-    name: str
-    pattern: re.Pattern[str]
-    cause: str
-    hint: str
-    source: str
-    at_least: int = 1
-
-    @property
-    def remedy(self) -> str:
-        warn("KnownFailure.remedy", "hint")
-        return self.hint
-
-
-@dataclass(frozen=True)
 class ReleasedDiagnosis:
     failure: KnownFailure
     count: int
@@ -384,11 +366,7 @@ class ReleasedDiagnosis:
     last: str
 
 
-KNOWN = tuple(
-    KnownFailure(cause.id, cause.pattern, cause.cause, in_general(cause.hint), cause.source, cause.at_least)
-    for cause in causes_of((Area.MASTERS, Area.SLAVES, Area.MARATHON, Area.APPS))
-    if cause.pattern
-)
+KNOWN = OF_MESOS
 
 
 def diagnose(lines: Iterable[str], failures: Iterable[KnownFailure] = KNOWN) -> list[ReleasedDiagnosis]:

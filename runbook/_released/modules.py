@@ -106,6 +106,7 @@ _MARATHON, _MESOS = "runbook.services.marathon", "runbook.services.mesos"
 _DAEMON, _ZOOKEEPER = "runbook.services.common.daemon", "runbook.services.zookeeper"
 
 SPLIT = {
+    "runbook.rollout.progress": _below("runbook.rollout.progress", "channel lines log"),
     f"{_DAEMON}.flags": _below(_DAEMON, "costs drift"),
     f"{_DAEMON}.writing": _below(_DAEMON, "desired refusals"),
     f"{_ZOOKEEPER}.config": _below(_ZOOKEEPER, "running"),

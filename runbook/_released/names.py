@@ -8,6 +8,7 @@ from __future__ import annotations
 _DOCKER, _MARATHON, _MESOS, _MYSQL, _REGISTRY = (
     f"runbook.services.{name}" for name in ("docker", "marathon", "mesos", "mysql", "registry")
 )
+_ZOOKEEPER = "runbook.services.zookeeper"
 _STATE_DIRECTORY = "runbook.remote.ssh.state_directory"
 
 
@@ -15,7 +16,66 @@ def _moved(module: str, names: str) -> dict[str, str]:
     return {name: f"{module}:{name}" for name in names.split()}
 
 
+def _known(module: str, names: str) -> dict[str, str]:
+    return {name: f"{module}:{name} by .known_failures:{name}" for name in names.split()}
+
+
+_BEFORE_THE_CATALOGUE = {
+    "runbook.operations.cluster_check.scheduling": {
+        **_moved(f"{_MARATHON}.rules.scheduling", "UNITS"),
+        "FAILED": f"{_MESOS}.model:FAILED by .diagnoses:FAILED",
+        "capacity": f"{_MARATHON}.rules.scheduling:spare_capacity by .diagnoses:capacity",
+        "failures": f"{_MARATHON}.rules.scheduling:repeated_failures by .diagnoses:failures",
+    },
+    "runbook.operations.cluster_check.stranded": {
+        "CAUSE": f"{_MARATHON}.apps.stranded:STRANDED.cause",
+        "stranded_tasks": f"{_MARATHON}.apps.stranded:stranded_tasks by .diagnoses:stranded_tasks",
+    },
+    "runbook.operations.cluster_check.zookeeper": _moved(f"{_ZOOKEEPER}.questions", "connections"),
+    "runbook.services.common.known_failures": {
+        "FailureKey": "runbook.causes:KnownCause by .known_failures:FailureKey",
+        "KnownFailure": "runbook.causes:KnownCause by .known_failures:KnownFailure",
+        "LoggedFailure": "runbook.causes:logged by .known_failures:LoggedFailure",
+        "find_failures": "runbook.causes:logged by .known_failures:find_failures",
+        "select": "runbook.causes.catalogue:causes_of by .known_failures:select",
+    },
+    f"{_DOCKER}.known_failures": _known(f"{_DOCKER}.rules.messages", "OF_DAEMON OF_IMAGES OF_STARTS"),
+    f"{_MESOS}.diagnose": {
+        **_moved(f"{_MESOS}.flags", "duration slave_warnings"),
+        **_moved(f"{_MESOS}.log_lines", "DESTROYED ELECTION REGISTRATION UNIFIED_CGROUP"),
+        "KNOWN": "runbook.causes.catalogue:causes_of by .known_failures:OF_MESOS_HOSTS",
+    },
+    f"{_MYSQL}.known_failures": {"KNOWN": f"{_MYSQL}.rules.messages:KNOWN by .known_failures:OF_MYSQL"},
+    f"{_REGISTRY}.diagnose": {
+        **_moved(f"{_REGISTRY}.docker_errors", "NO_SUCH_IMAGE SOURCE explain"),
+        **_known(f"{_REGISTRY}.docker_errors", "TRANSIENT_ERRORS find_known"),
+        "KNOWN": f"{_REGISTRY}.docker_errors:KNOWN by .known_failures:OF_PULLS",
+        "TRANSIENT": f"{_REGISTRY}.docker_errors:TRANSIENT_ERRORS by .known_failures:TRANSIENT",
+        "diagnose": "runbook.chapters:RegistryChapter.find_causes by .diagnoses:of_registry",
+    },
+    f"{_REGISTRY}.known_failures": _known(f"{_REGISTRY}.rules.server", "AT_START OF_STORAGE"),
+    "runbook.services.registry_web.diagnose": {
+        "KNOWN": "runbook.causes.catalogue:causes_of by .known_failures:OF_WEB_UI",
+        "diagnose": "runbook.chapters:RegistryWeb.diagnose by .diagnoses:of_web_ui",
+    },
+    f"{_ZOOKEEPER}.diagnose": {"diagnose": "runbook.chapters:ZooKeeper.diagnose by .diagnoses:of_zookeeper"},
+    f"{_ZOOKEEPER}.known_failures": {
+        **_known(
+            f"{_ZOOKEEPER}.rules.log_causes", "NOT_SERVING NOT_STARTING SNAPSHOTS_AMONG_TXNS TXNS_AMONG_SNAPSHOTS"
+        ),
+        "DAMAGED_DATA": f"{_ZOOKEEPER}.rules.data:DAMAGED.pattern",
+        "NO_SNAPSHOT": f"{_ZOOKEEPER}.rules.data:DAMAGED.pattern by .known_failures:NO_SNAPSHOT",
+    },
+}
+"""The modules of 0.3.0 that the catalogue of causes has replaced."""
+
 NAMES: dict[str, dict[str, str]] = {
+    **_BEFORE_THE_CATALOGUE,
+    "runbook.pages.board.state": {
+        **_moved(f"{_DOCKER}.client", "ContainerRecord"),
+        **_moved(f"{_MESOS}.model", "FAILED FrameworkRecord MesosAmounts TaskRecord TaskUpdate"),
+        "decode_state": f"{_MESOS}.model:decode_state by .board:decode_state",
+    },
     "runbook.cli.common": _moved("runbook.site.times", "UNITS"),
     "runbook.secrets.masking": _moved("runbook.secrets.words", "names_secret"),
     "runbook.errors": {"LabError": "rehearsal.errors:LabError by .errors:LabError"},
@@ -193,5 +253,6 @@ ARGUMENTS: dict[str, dict[str, tuple[str, str]]] = {
 EXTENSIONS = {
     "runbook.chapter": ".chapter:extend_chapter",
     "runbook.operations.operation": ".chapter:extend_operation",
+    f"{_MESOS}.diagnose": ".lookup:make_callable",
 }
 """For what no table expresses: the function that is called with a module, once that is imported."""

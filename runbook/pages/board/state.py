@@ -10,7 +10,6 @@ from runbook.errors import RunbookError
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import MasterView
 from runbook.services.mesos.model import ClusterState, SlaveRecord
-from runbook.services.mesos.model import decode_state as decode_state
 from runbook.services.overview.daemon_states import slave_state
 
 if TYPE_CHECKING:

@@ -16,10 +16,11 @@ from runbook.pages.board import ClusterBoard, charts, markup
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.page import BoardPage
 from runbook.pages.board.sources import Source
-from runbook.pages.board.state import MesosState, decode_state
+from runbook.pages.board.state import MesosState
 from runbook.pages.session import ActionSession
 from runbook.remote.modes import Mode
 from runbook.services.common.http.client import Answer
+from runbook.services.mesos.model import decode_state
 from tests.support.doubles.marathon import marathon_site, parameters
 from tests.support.recorded.mesos import text
 from tests.support.running.page_widgets import html_of, labelled, until

@@ -20,12 +20,13 @@ from runbook.pages.board import readers
 from runbook.pages.board.health import ClusterReadings, node_states
 from runbook.pages.board.rows import app_rows, container_rows, repository_rows, slave_rows, task_rows
 from runbook.pages.board.sources import Reading
-from runbook.pages.board.state import MarathonEvent, MarathonState, MesosState, RegistryState, decode_state
+from runbook.pages.board.state import MarathonEvent, MarathonState, MesosState, RegistryState
 from runbook.remote.hosts import Hosts
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
+from runbook.services.mesos.model import decode_state
 from tests.support.doubles.http_server import Loopback, Piece, Request, Silence, answer
 from tests.support.doubles.marathon import marathon_site, site_of
 from tests.support.doubles.registry import FakeRegistry

@@ -172,6 +172,7 @@ def test_current_notebooks_load_no_adapter() -> None:
         "modules",
         "importing",
         "lookup",
+        "removed",
         "chapter",
         "locks",
         "records",
