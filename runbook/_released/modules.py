@@ -111,6 +111,7 @@ SPLIT = {
     f"{_DAEMON}.writing": _below(_DAEMON, "desired refusals"),
     f"{_ZOOKEEPER}.config": _below(_ZOOKEEPER, "running"),
     f"{_ZOOKEEPER}.settings": _below(_ZOOKEEPER, "writing"),
+    "runbook.operations.operation": ("runbook.operations.completeness",),
     "runbook.chapter": _below("runbook.running", "sections opening record ending"),
     "runbook.remote.engine.step": ("runbook.remote.engine.probing",),
     f"{_MARATHON}.daemon.checks": _below(_MARATHON, "apps.checks daemon.restore_guard"),

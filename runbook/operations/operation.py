@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 import pandas as pd
@@ -16,12 +16,7 @@ from runbook.remote.gates.approval import Plan
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
-from runbook.services.marathon.daemon.checks import Instances
-from runbook.services.mesos.master.checks import MasterEnsemble
-from runbook.services.mesos.slave.checks import Registrations
-from runbook.services.zookeeper.checks import Ensemble
-from runbook.site import HostParameters, Role, Site
-from runbook.site.roles import ROLES
+from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
 
@@ -64,18 +59,3 @@ class Operation(Chapter):
         caption = f"{plural(len(steps), 'step')}: {counts}" if steps else "nothing to do"
         frame = pd.DataFrame(rows, columns=["host", "step", "status", "summary"])
         return StepTable(frame, caption, states=("status",), headings={"host": "where"})
-
-
-def completeness(site: Site, roles: Collection[Role] = tuple(ROLES)) -> CheckOutcome:
-    """Check that every ZooKeeper, master, slave and Marathon with one of `roles` works. Raises ServiceError."""
-    claims: dict[Role, Callable[[], CheckOutcome]] = {
-        "zookeeper": lambda: Ensemble.ask(site).complete(),
-        "mesos_master": lambda: MasterEnsemble.ask(site).complete(),
-        "mesos_slave": lambda: Registrations.ask(site).registered([host.name for host in site.having("mesos_slave")]),
-        "marathon": lambda: Instances.ask(site).complete(),
-    }
-    claims = {role: claim for role, claim in claims.items() if role in roles and site.having(role)}
-    for role, claim in claims.items():
-        if not (outcome := claim()).holds:
-            return replace(outcome, text=f"{role}: {outcome.text}")
-    return CheckOutcome(True, f"all {sum(len(site.having(role)) for role in claims)} daemons are part of the cluster")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from runbook.operations.operation import completeness
+from runbook.operations.completeness import completeness
 from runbook.remote.checks import CheckOutcome
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.master.guards import with_votes

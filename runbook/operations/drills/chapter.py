@@ -14,12 +14,13 @@ from runbook._util.concurrency import run_concurrently
 from runbook.chapter import section
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
 from runbook.operations.arguments import Validation
+from runbook.operations.completeness import completeness
 from runbook.operations.drain.placement import DrainForecast
 from runbook.operations.drills import faults
 from runbook.operations.drills.observer import INTERVAL, Observer
 from runbook.operations.drills.removal import removal
 from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEOVER, ClusterSnapshot, Scenario, is_lab
-from runbook.operations.operation import Operation, completeness
+from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
 from runbook.remote.gates.limit import part_of_a_change

@@ -11,12 +11,12 @@ from runbook.facts import Found, Unknown
 from runbook.facts.units import Unit
 from runbook.findings import Findings
 from runbook.operations.arguments import PreviousFile, with_former_hosts
+from runbook.operations.completeness import completeness
 from runbook.operations.drain.chapter import SlaveOperation
 from runbook.operations.lost import CLAIM, PATIENCE
 from runbook.operations.members import masters, steps
 from runbook.operations.members.ensemble import EnsembleOperation
 from runbook.operations.members.transition import Members, Transition
-from runbook.operations.operation import completeness
 from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, Precondition
 from runbook.remote.gates.limit import part_of_a_change
