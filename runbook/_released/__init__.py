@@ -13,8 +13,10 @@ from __future__ import annotations
 
 import sys
 import warnings
+from abc import ABCMeta
 from collections.abc import Callable
 from functools import wraps
+from os import PathLike
 from typing import Any, TypeVar
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -53,3 +55,16 @@ def released_argument(old: str, new: str) -> Callable[[Function], Function]:
         return call
 
     return decorate
+
+
+class OpensParameterFile(ABCMeta):
+    """The base of the metaclass of chapters (`chapter.py`)."""
+
+    def __call__(cls, site_file: Any = None, *args: Any, **kwargs: Any) -> Any:
+        """Create a chapter. The first notebooks open one with `ZooKeeper(site_file, mode=mode, yes=yes)`."""
+        if isinstance(site_file, str | PathLike):
+            warn(f"{cls.__name__}(site_file)", f"{cls.__name__}.open(site_file)")
+            return cls.open(site_file, *args, **kwargs)  # type: ignore[attr-defined]
+        if site_file is None:
+            return super().__call__(*args, **kwargs)
+        return super().__call__(site_file, *args, **kwargs)

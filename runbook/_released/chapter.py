@@ -2,32 +2,21 @@
 
 from __future__ import annotations
 
-from abc import ABCMeta
-from os import PathLike
 from typing import Any
 
-from runbook._released import warn
+from runbook._released import OpensParameterFile
 from runbook._util.numbering import is_chapter_number
 from runbook.running.diagnosis import SectionDiagnosis
 from runbook.running.run import ChapterRun
 
 
-class ReleasedChapterType(ABCMeta):
+class ReleasedChapterType(OpensParameterFile):
     """The metaclass of chapters."""
 
     def __init__(cls, name: str, bases: tuple[type, ...], members: dict[str, Any], /, **options: Any) -> None:
         super().__init__(name, bases, members, **options)
         if "is_operation" not in members:
             _infer_operation(cls)
-
-    def __call__(cls, site_file: Any = None, *args: Any, **kwargs: Any) -> Any:
-        """Create a chapter. The first notebooks open one with `ZooKeeper(site_file, mode=mode, yes=yes)`."""
-        if isinstance(site_file, str | PathLike):
-            warn(f"{cls.__name__}(site_file)", f"{cls.__name__}.open(site_file)")
-            return cls.open(site_file, *args, **kwargs)  # type: ignore[attr-defined]
-        if site_file is None:
-            return super().__call__(*args, **kwargs)
-        return super().__call__(site_file, *args, **kwargs)
 
     def __setattr__(cls, name: str, value: Any) -> None:
         if isinstance(vars(cls).get(name), _OpenChapter):
