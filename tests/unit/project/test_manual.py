@@ -81,3 +81,11 @@ def test_command_lines_name_commands_and_options_that_exist() -> None:
             f"{line}: {name}" for name in re.findall(r"(?<=[ \[])--?[a-z][a-z-]*", line) if name not in options[path]
         ]
     assert unknown == []
+
+
+def test_the_modules_that_contributors_are_sent_to_exist() -> None:
+    pages = [ROOT / "docs/architecture.md", *(ROOT / "docs/development").glob("*.md")]
+    named = {path for page in pages for path in re.findall(r"`([a-z0-9_/]+\.py)`", page.read_text("utf-8"))}
+    modules = [str(path) for top in ("runbook", "rehearsal", "tests", "docs") for path in (ROOT / top).rglob("*.py")]
+    assert len(named) > 50
+    assert [path for path in sorted(named) if not any(module.endswith(f"/{path}") for module in modules)] == []
