@@ -23,11 +23,7 @@ from runbook.workspace.state import WorkspaceState, chapters
 
 START = "start.ipynb"
 """The name of the start page."""
-_INTRODUCTION = """\
-# {name}
-
-Each chapter sets up or checks one part of this cluster. The chapters follow "the document", an installation guide of
-2016 whose section numbers they keep; you do not need it."""
+_INTRODUCTION = Path(__file__).parent / "templates" / "start.md"
 _TEXT = """\
 The tables above show the moment at which their cells last ran. To renew them, choose *Run > Run All Cells*.
 
@@ -147,7 +143,7 @@ def _start_page(site: Site, mode: str, directory: Path, status: Table | None) ->
     """Return the start page. Its cells have their first outputs already, because JupyterLab runs none by itself."""
     page: NotebookNode = new_notebook(
         cells=[
-            new_markdown_cell(_INTRODUCTION.format(name=site.name), id="title"),
+            new_markdown_cell(f"# {site.name}\n\n{_INTRODUCTION.read_text('utf-8')}", id="title"),
             new_code_cell(_STATUS.format(file=str(site.file.absolute())), id="status", outputs=_outputs(status)),
             new_code_cell(_STATE, id="state", outputs=_outputs(chapters(directory))),
             new_markdown_cell(_TEXT.format(file=site.file, mode=mode), id="text"),

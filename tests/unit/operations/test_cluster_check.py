@@ -28,7 +28,7 @@ LIMITS = Thresholds()
 def test_notebook_has_every_threshold_with_its_default() -> None:
     notebook = nbformat.read(ROOT / "notebooks" / "operations" / "cluster_check.ipynb", as_version=4)
     cell = next(cell for cell in notebook.cells if "parameters" in cell.metadata.get("tags", ()))
-    values = {node.targets[0].id: ast.literal_eval(node.value) for node in ast.parse(cell.source).body}  # type: ignore[attr-defined]
+    values = {node.target.id: ast.literal_eval(node.value) for node in ast.parse(cell.source).body}  # type: ignore[attr-defined]
     assert Thresholds(**{name: values[name] for name in vars(LIMITS)}) == LIMITS
     assert values.keys() - vars(LIMITS) == {"site_file", "mode", "yes"}
 
