@@ -9,6 +9,7 @@ _DOCKER, _MARATHON, _MESOS, _MYSQL, _REGISTRY = (
     f"runbook.services.{name}" for name in ("docker", "marathon", "mesos", "mysql", "registry")
 )
 _ZOOKEEPER = "runbook.services.zookeeper"
+_DAEMON = "runbook.services.common.daemon"
 _STATE_DIRECTORY = "runbook.remote.ssh.state_directory"
 
 
@@ -69,6 +70,11 @@ _BEFORE_THE_CATALOGUE = {
 }
 """The modules of 0.3.0 that the catalogue of causes has replaced."""
 
+def _function(module: str, name: str) -> str:
+    """Return the entry of a method that is a function now, with the instance as its first argument."""
+    return f"{module}.{name} by {module}:{name}"
+
+
 NAMES: dict[str, dict[str, str]] = {
     **_BEFORE_THE_CATALOGUE,
     "runbook.pages.board.state": {
@@ -117,6 +123,7 @@ NAMES: dict[str, dict[str, str]] = {
         "logs": f"{_DOCKER}.client:last_lines by .docker:logs",
         "restart_gently": f"{_DOCKER}.steps:apply_with_restarts by .docker:restart_gently",
     },
+    f"{_DOCKER}.settings": {"DaemonSettings": f"{_DOCKER}.settings:DaemonJson by .settings:ReleasedDaemonSettings"},
     _MARATHON: {
         **_moved(f"{_MARATHON}.definitions", "App app_from_file app_id app_of"),
         **_moved(f"{_MARATHON}.client", "InstanceView"),
@@ -194,6 +201,19 @@ MEMBERS: dict[str, dict[str, str]] = {
     "EndLeftoverTasks": {"leftovers": "leftovers_on by .mesos:leftovers"},
     "Hosts": {"read_ahead": "examine by .steps:read_ahead"},
     "Finding": {"remedy": "hint"},
+    "DaemonJson": {"activated_by": _function(f"{_DOCKER}.restart", "with_reported_settings")},
+    "DockerRestart": {"upgrade_notes": _function(f"{_DOCKER}.upgrade", "upgrade_notes")},
+    "Flags": {
+        "changes": "states(edits).changes by .settings:changes",
+        "declarable": _function(f"{_DAEMON}.desired", "declarable"),
+        "differences": _function(f"{_DAEMON}.running", "running_differences"),
+        "foreign": f"{_DAEMON}.foreign.foreign_flags by .settings:foreign",
+        "holds_state": "source.holds_state by .settings:holds_state",
+        "in_force": _function(f"{_DAEMON}.running", "in_force"),
+        "loses": _function(f"{_DAEMON}.restart", "loses"),
+        "lost": _function(f"{_DAEMON}.restart", "lost_settings"),
+        "waiting": _function(f"{_DAEMON}.running", "waiting_flags"),
+    },
     "Manifest": {"size": "len(raw) by .registry:manifest_size"},
     "Problem": {"remedy": "hint"},
     "Registry": {
@@ -232,6 +252,9 @@ CLASSES: dict[str, tuple[str, ...]] = {
     "runbook.remote.engine.step": ("Step",),
     "runbook.remote.hosts": ("Hosts",),
     "runbook.services.mesos.slave.reset": ("EndLeftoverTasks",),
+    f"{_DAEMON}.flags": ("Flags",),
+    f"{_DOCKER}.restart": ("DockerRestart",),
+    f"{_DOCKER}.settings": ("DaemonJson",),
     "runbook.services.registry.client": ("Registry",),
     "runbook.services.registry.manifests": ("Manifest",),
     "runbook.services.registry.tables": ("TaggedImage", "Survey"),

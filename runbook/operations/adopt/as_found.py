@@ -13,6 +13,7 @@ from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import without_digest
+from runbook.services.common.daemon.running import in_force
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.writing import is_satisfied
 from runbook.services.marathon.daemon import steps as marathon
@@ -146,4 +147,4 @@ def _without_ports(resources: str, ports: PortRanges) -> str:
 def _waiting(flags: Flags) -> list[str]:
     """Return the flags with parameters of their own whose files differ from the process."""
     upcoming = (flag for name, flag in flags.upcoming.items() if name in flags.source.own and flag.is_known)
-    return [flag.name for flag in upcoming if flags.in_force(flag) is False]
+    return [flag.name for flag in upcoming if in_force(flags, flag) is False]

@@ -14,6 +14,7 @@ from runbook.findings import Finding, Severity
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section
 from runbook.operations.adopt.survey import DaemonSurvey
 from runbook.secrets.recognition import may_hold_secret
+from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.zookeeper import settings as zookeeper
 from runbook.services.zookeeper.config import DIRECTORIES, foreign_properties, foreign_settings
@@ -106,7 +107,7 @@ def _left(draft: Draft, host: ClusterHost, role: DaemonRole, declared: Mapping[s
     if role != "zookeeper":
         if flags := host.daemon(role).flags:
             unfiled = (flag for flag in host.daemon(role).unfiled if flag.name not in declared)
-            yield from (flag.variable or flag.name for flag in (*flags.foreign(frozenset(declared)), *unfiled))
+            yield from (flag.variable or flag.name for flag in (*foreign_flags(flags, frozenset(declared)), *unfiled))
         return
     member, known = host.member, (*_usual_settings(), *declared)
     servers = {key: line for other in draft.hosts for key, line in other.member.config.servers.items()}

@@ -29,8 +29,10 @@ from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import PROGRAMS, daemon_containers
+from runbook.services.common.daemon.desired import declarable
 from runbook.services.common.daemon.flags import ConfiguredFlag, Flags
 from runbook.services.common.daemon.launch import DaemonProcess
+from runbook.services.common.daemon.running import waiting_flags
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal
@@ -98,11 +100,11 @@ class DaemonSurvey:
             if daemon.drop_ins and daemon.running:
                 daemon = replace(daemon, waiting_drop_ins=tuple(file.name for file in step.waiting_drop_ins(host)))
             if daemon.flags and daemon.is_known:
-                waiting = tuple(flag.variable or flag.name for flag in daemon.flags.waiting(frozenset()))
+                waiting = tuple(flag.variable or flag.name for flag in waiting_flags(daemon.flags))
                 daemon = replace(daemon, waiting=waiting)  # also if the program cannot be asked for its flags
-                return replace(daemon, declarable=flags.declarable(host))
+                return replace(daemon, declarable=declarable(flags, host))
             if daemon.flags is None and daemon.running:
-                waiting = docker_settings.DaemonSettings.of(host).waiting_keys
+                waiting = docker_settings.DaemonJson.of(host).waiting_keys
                 return replace(daemon, declarable=docker_settings.declarable(daemon_json(host)), waiting=waiting)
             return daemon
         except StepFailed as error:

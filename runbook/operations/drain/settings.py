@@ -8,6 +8,7 @@ from runbook.errors import StepFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.steps import ROLES
@@ -25,7 +26,7 @@ def survive_restart(hosts: Hosts, host: HostParameters, roles: Collection[str]) 
             try:
                 if source.unit == SLAVE:  # its return starts that unit
                     flags.require_own_unit()
-                lost = flags.lost()
+                lost = lost_settings(flags)
             except StepFailed as error:
                 return CheckOutcome(False, error.message, hint=error.hint, final=True)
             if lost:

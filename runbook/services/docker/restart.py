@@ -1,7 +1,6 @@
-"""What the running Docker has and its next start would lack, after a restart or a change of its package.
+"""What a restart of Docker activates, and what it loses.
 
-Sources: dockerd's reference; Docker's docs/deprecated.md; docker-engine.spec of 1.11.1 and 1.12.6, whose unit is not a
-configuration file; moby/moby#22847 ('no sockets found').
+Source: dockerd's reference.
 """
 
 from __future__ import annotations
@@ -15,27 +14,34 @@ from typing import Any
 
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
-from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, LONG_OPTIONS, UNIT, DaemonOption, daemon_options
-from runbook.facts.files import PathStatus
-from runbook.facts.packages import ChangedFiles
+from runbook.facts.docker import (
+    DAEMON_NAMES,
+    DAEMON_WORD,
+    LONG_OPTIONS,
+    UNIT,
+    DaemonOption,
+    daemon_options,
+    docker_daemon,
+)
+from runbook.facts.files import text_of
+from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.containers import running_daemons
-from runbook.services.common.daemon.costs import ACTIVATE, DROP, Cost, cost_of
+from runbook.services.common.daemon.costs import ACTIVATE, DROP, Cost, cost_of, costed
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import Launch, LaunchQuery
+from runbook.services.common.daemon.loaded_file import SettingsFile
+from runbook.services.common.daemon.settings import SettingStates
 from runbook.services.common.daemon.start_script import UNKNOWN
 from runbook.services.docker.client import SETTINGS
-from runbook.services.docker.settings import DaemonSettings, key_of, with_waiting_keys
-from runbook.services.versions.routes import Hop
-from runbook.services.versions.table import VersionRange
+from runbook.services.docker.running import REPORTED
+from runbook.services.docker.settings import DaemonJson, key_of, reads_other_file
+from runbook.steps.services import started_at
 
 QUERY = LaunchQuery(UNIT, DAEMON_NAMES, DAEMON_WORD, f".*/s?bin/{DAEMON_NAMES}")
 
-_OWN_SOCKET = "/etc/systemd/system/docker.socket"
-_VARIABLES = r"(?i:(https?|no)_proxy)|DOCKER_(TMPDIR|DRIVER|RAMDISK|CERT_PATH)"
-_WITHOUT_SOCKET = VersionRange((1, 12), (18, 9, 0))
-_REMOVED = (("daemon", (17, 6), "dockerd"), ("-g", (23,), "--data-root"), ("--graph", (23,), "--data-root"))
-"""A word of the command, the first version that refuses it, and its successor."""
+VARIABLES = r"(?i:(https?|no)_proxy)|DOCKER_(TMPDIR|DRIVER|RAMDISK|CERT_PATH)"
+"""Matches the variables that configure Docker."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -53,9 +59,9 @@ class DockerRestart:
         return cls(host, QUERY.read(host), declared)
 
     @cached_property
-    def settings(self) -> DaemonSettings:
+    def settings(self) -> DaemonJson:
         """daemon.json, compared with the running daemon."""
-        return DaemonSettings.of(self.host, self.declared)
+        return DaemonJson.of(self.host, self.declared)
 
     @property
     def is_read(self) -> bool:
@@ -67,7 +73,7 @@ class DockerRestart:
         """Return the value that the command of the next start or daemon.json is known to give an option, or None."""
         if self.launch.next_start is None:
             return None
-        given = dict(self._upcoming)
+        given = dict(self.next_options)
         if "--config-file" not in given:
             given = dict(_of_file(self.settings.content)) | given
         value = given.get(option)
@@ -89,7 +95,7 @@ class DockerRestart:
         process, start = self.launch.process, self.launch.next_start
         if process is None or start is None or not self.is_read or UNKNOWN in "".join(start.arguments):
             return None
-        if sorted(_options(process.arguments)) == sorted(self._upcoming):
+        if sorted(_options(process.arguments)) == sorted(self.next_options):
             return None
         return _command(process.arguments), _command(start.arguments)
 
@@ -100,20 +106,29 @@ class DockerRestart:
         lose a setting, get another storage or bridge, or cannot be read.
         """
         if change.after_crash:
-            return self.settings.activated_by(change)
+            return with_reported_settings(self.settings, change)
         self.refuse_daemons()
+        self._refuse_obstacles(given_up)
+        change = with_reported_settings(self.settings, change)
+        if "restart" in change.actions:
+            change = costed(change, settings_to_activate(self.host, self.declared or {}))
+        if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
+            return change.with_gate(
+                ACTIVATE, f"the restart activates {describe_options(gained)}, which the runbook did not set"
+            )
+        return change
+
+    def require_allowed(self) -> None:
+        """Raise StepFailed if `guarded` would refuse a restart. Its gates are left to the step that restarts."""
+        self.guarded(Change("restart", actions=("restart",)))
+
+    def _refuse_obstacles(self, given_up: Callable[[str], bool]) -> None:
         if obstacles := self.obstacles(given_up):
             place = self.launch.next_start.place if self.launch.next_start else "its unit"
             raise StepFailed(
                 f"Docker is not restarted: it would {'; '.join(obstacles)}",
                 f"correct {place} or the files that it names; or drain the host, and restart Docker by hand",
             )
-        change = self.settings.activated_by(change)
-        if "restart" in change.actions:
-            change = with_waiting_keys(change, self.host, self.declared or {})
-        if gained := [option for option in self._gained() if option[0] != "--insecure-registry"]:
-            return change.with_gate(ACTIVATE, f"the restart activates {_text(gained)}, which the runbook did not set")
-        return change
 
     def refuse_daemons(self) -> None:
         """Raise StepFailed if a daemon of the cluster runs in a container, which a restart of Docker may end."""
@@ -132,12 +147,14 @@ class DockerRestart:
         if process.unit != QUERY.unit:
             return [f"start beside process {process.pid}, which docker.service did not start"]
         dropped = self._dropped(given_up)
-        lost = [*self.launch.lost(_VARIABLES, options=False), *([_text(dropped)] if dropped else [])]
+        lost = self.launch.lost(VARIABLES, options=False)
+        if dropped:
+            lost.append(describe_options(dropped))
         vital = [option for option in self._gained() if _is_vital(option)]
         obstacles = [f"lose {', '.join(lost)}"] if lost else []
         if vital:
-            obstacles.append(f"switch to {_text(vital)}")
-        twice = dict(self._upcoming).keys() & dict(_of_file(self.settings.content)).keys()
+            obstacles.append(f"switch to {describe_options(vital)}")
+        twice = dict(self.next_options).keys() & dict(_of_file(self.settings.content)).keys()
         if names := sorted(name for name in twice if name != "--insecure-registry"):  # chapter 7 repairs that one
             obstacles.append(f"fail, because both its command and {SETTINGS} set {', '.join(names)}")
         return obstacles
@@ -148,7 +165,7 @@ class DockerRestart:
         start, process = self.launch.next_start, self.launch.process
         if start is None:
             return
-        options = dict(self._upcoming)
+        options = dict(self.next_options)
         if process is not None and (not start.complete or UNKNOWN in "".join(start.arguments)):
             options |= _options(process.arguments)
         if other := options.get("--config-file"):
@@ -168,10 +185,10 @@ class DockerRestart:
         dropped = bare._dropped(given_up)
         if vital := [option for option in (*dropped, *bare._gained()) if _is_vital(option)]:
             raise StepFailed(
-                f"Docker is not restarted: its process and its unit differ in {_text(vital)}",
+                f"Docker is not restarted: its process and its unit differ in {describe_options(vital)}",
                 f"correct the unit; or drain the host, remove {drop_in}, and restart Docker by hand",
             )
-        return change.with_gate(DROP, f"the unit no longer has {_text(dropped)}") if dropped else change
+        return change.with_gate(DROP, f"the unit no longer has {describe_options(dropped)}") if dropped else change
 
     def _dropped(self, given_up: Callable[[str], bool]) -> list[DaemonOption]:
         return [
@@ -181,13 +198,14 @@ class DockerRestart:
         ]
 
     @property
-    def _upcoming(self) -> list[DaemonOption]:
+    def next_options(self) -> list[DaemonOption]:
+        """The options in the command of the next start."""
         return _options(self.launch.next_start.arguments) if self.launch.next_start else []
 
     def _keeps(self, name: str, value: str) -> bool:
         if (name, value) == ("--host", "fd://"):  # the default socket takes its place
             return True
-        upcoming = [*self._upcoming, *_of_file(self.settings.content)]
+        upcoming = [*self.next_options, *_of_file(self.settings.content)]
         candidates: list[str | None] = [other for key, other in upcoming if key == name]
         return any(self.launch.keeps(value, other) for other in (*candidates, None))
 
@@ -200,65 +218,50 @@ class DockerRestart:
         ]
         gained = [
             option
-            for option in self._upcoming
-            if option not in current and not _is_packaged(option)
+            for option in self.next_options
+            if option not in current and not is_packaged(option)
             if not (UNKNOWN in "".join(option) and self.launch.unchanged)
         ]
         if dict(gained).keys() & {"--storage-driver", "--data-root"}:  # Docker may have chosen the same by itself
             self.settings.require_answer()
         return gained
 
-    def upgrade_notes(self, hop: Hop, package: str, renamed: bool) -> list[str]:
-        """Return what another package does to the unit of the installed `package`. `renamed`: their names differ.
 
-        Raises StepFailed if Docker would lose options, or would not start.
-        """
-        self.launch.require_known()
-        if (start := self.launch.next_start) is None:
-            return []
-        unit = next((path for path in self.launch.unit_files if path.endswith(".service")), "")
-        is_replaced = unit.startswith(("/usr/lib/", "/lib/"))
-        texts = {path: self.launch.files.get(path, "") for path in (unit, *self.launch.unit_files)}
-        staying = "\n".join(text for path, text in texts.items() if path != unit or not is_replaced)
-        keeps_command = bool(re.search(r"(?m)^\s*ExecStart\s*=", staying))
-        loses_socket = hop.desired in _WITHOUT_SOCKET and hop.current not in _WITHOUT_SOCKET
-        if loses_socket and self.host.value(PathStatus(_OWN_SOCKET)) is None:
-            if keeps_command and ("--host", "fd://") in self._upcoming:
-                raise StepFailed(
-                    f"{hop}: {start.place} has -H fd://, but the new package has no docker.socket",
-                    f"move the options to {SETTINGS} and remove that file; or remove -H fd:// there",
-                )
-            if re.search(r"(?m)^\s*Requires\s*=.*docker\.socket", staying):
-                message = f"{hop}: the unit requires docker.socket, which the new package lacks"
-                raise StepFailed(message, "remove that line: `systemctl cat docker` shows its file")
-        if hop.desired not in _WITHOUT_SOCKET and not keeps_command and self.settings.content.get("hosts"):
-            message = f"{hop}: the new unit has -H, and Docker does not start if {SETTINGS} also sets hosts"
-            raise StepFailed(message, "set ExecStart without -H in a drop-in, then run this again")
-        words = {word.partition("=")[0] for word in start.arguments} if keeps_command else set()
-        words |= {f"--{key}" for key in self.settings.content}
-        for word, since, successor in _REMOVED:
-            if word in words and hop.desired in VersionRange(since):
-                message = f"{hop}: the new version does not start with `{word}`"
-                hint = f"use {successor} in {start.place} or {SETTINGS}; if Docker lacks it, take a smaller hop first"
-                raise StepFailed(message, hint)
-        if not is_replaced:
-            return []
-        changed = self.host.value(ChangedFiles(package)) or ()
-        is_edited = any("5" in file.flags and file.path.endswith("/docker.service") for file in changed)
-        if not (renamed or is_edited):
-            return []
-        options = [] if keeps_command else [option for option in self._upcoming if not _is_packaged(option)]
-        lost = [_text(options)] if options else []
-        for name, place in start.places.items():
-            is_used = re.fullmatch(_VARIABLES, name) or re.search(rf"\$\{{?{name}\b", staying)
-            if is_used and (place == unit or (place in texts[unit] and place not in staying)):
-                lost.append(f"the variable {name}")
-        if lost:
-            raise StepFailed(
-                f"{hop}: the package replaces {unit}, and Docker would lose {', '.join(lost)}",
-                f"move the options from there to {SETTINGS}, and the variables to a drop-in; then run this again",
-            )
-        return [f"the package replaces {unit}, which was edited"] if is_edited else []
+def with_reported_settings(file: DaemonJson, change: Change) -> Change:
+    """Return a change of Docker's service behind the gates of the settings that `docker info` shows to be waiting.
+
+    Raises StepFailed for a restart after which Docker would not start, or not find its images.
+    """
+    if "restart" not in change.actions:
+        return change
+    if file.invalid:
+        raise StepFailed(f"Docker would not start again: {file.invalid}", "correct the file; Docker still runs")
+    if file.content.keys() & {*REPORTED, "graph", "exec-opts"}:
+        file.require_answer()
+    if file.unreported:
+        note = f" {SETTINGS} also sets {', '.join(file.unreported)}: Docker does not report their current values\n"
+        change = replace(change, diff=change.diff + note)
+    refused = [name for name in file.foreign if cost_of("docker", name) is Cost.IDENTITY]
+    change = costed(change, file.in_use.only({*file.due, *refused}))
+    if not file.foreign:
+        return change
+    consequence = f"the restart activates {file} of {SETTINGS}, which the runbook did not write"
+    return replace(change, diff=change.diff + before_after(file.foreign)).with_gate(ACTIVATE, consequence)
+
+
+def settings_to_activate(host: HostFacts, declared: Mapping[str, Any]) -> SettingStates:
+    """Return the unreported keys that others may have written after Docker started. Raises FactUnknown."""
+    daemon = docker_daemon(host)
+    if daemon is None or reads_other_file(daemon):
+        return SettingStates("docker")
+    values = _unreported(text_of(host, SETTINGS) or "")
+    file = SettingsFile("docker", SETTINGS, SETTINGS, values, parse=lambda backup: _unreported(backup.text))
+    return file.edited_since(started_at(host, daemon), host, declared)
+
+
+def _unreported(text: str) -> dict[str, Any]:
+    file = DaemonJson.of_file(text, {})
+    return {key: file.content[key] for key in file.unreported}
 
 
 def _options(arguments: Sequence[str]) -> list[DaemonOption]:
@@ -269,7 +272,8 @@ def _is_vital(option: DaemonOption) -> bool:
     return cost_of("docker", key_of(option[0])) in (Cost.TASKS, Cost.IDENTITY)
 
 
-def _is_packaged(option: DaemonOption) -> bool:
+def is_packaged(option: DaemonOption) -> bool:
+    """Return whether an option comes with the unit of a package."""
     return option == ("--host", "fd://") or option[0] == "--containerd"
 
 
@@ -289,5 +293,6 @@ def _command(arguments: Sequence[str]) -> str:
     return shown(" ".join(word for word in arguments[1:] if word != "daemon"))
 
 
-def _text(options: Sequence[DaemonOption]) -> str:
+def describe_options(options: Sequence[DaemonOption]) -> str:
+    """Return options as on a command line, with secrets masked."""
     return " ".join(f"{name}={shown(value)}" for name, value in options)

@@ -1,9 +1,9 @@
-"""Settings in daemon.json that the running Docker does not use: its next start activates them.
+"""Read Docker's settings from daemon.json.
 
 The runbook writes `docker.settings` and `insecure-registries` there. Another setting is an administrator's, and never a
 reason to restart Docker.
 
-Sources: dockerd's reference, 'Daemon configuration file'; the output of `docker info` of 1.11 and 20.10.
+Source: dockerd's reference, 'Daemon configuration file'.
 """
 
 from __future__ import annotations
@@ -12,39 +12,25 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import PurePosixPath
 from typing import Any
 
-from runbook.errors import StepFailed
 from runbook.facts import FactUnknown, HostFacts
 from runbook.facts.docker import UNIT, DockerInfo, daemon_options, docker_daemon
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, RealPath, text_of
-from runbook.facts.lines import facts
+from runbook.facts.processes import ProcessDetails
 from runbook.facts.units import Unit
 from runbook.remote.diff import before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
-from runbook.secrets import mask_data
-from runbook.services.common.daemon.costs import ACTIVATE, Cost, cost_of, with_costs, with_possible_costs
-from runbook.services.common.daemon.loaded_file import loaded_file
-from runbook.services.common.daemon.settings import Setting, SettingChange
+from runbook.services.common.daemon.settings import SettingStates
 from runbook.services.docker.client import SETTINGS
+from runbook.services.docker.running import REPORTED, settings_in_use
 from runbook.site.declared_rules import why_refused
 from runbook.steps.json_file import merge_patch
-from runbook.steps.services import started_at
 from runbook.steps.units import ReportOnlyStep
 
-_REPORTED = {
-    "log-driver": "Logging Driver",
-    "storage-driver": "Storage Driver",
-    "data-root": "Docker Root Dir",
-    "native.cgroupdriver": "Cgroup Driver",
-    "default-runtime": "Default Runtime",
-    "live-restore": "Live Restore Enabled",
-}
-"""The settings that `docker info` reports, with its names for them."""
-_ACCOUNTED = frozenset({*_REPORTED, "graph", "insecure-registries"})
+_ACCOUNTED = frozenset({*REPORTED, "graph", "insecure-registries"})
 _REPORTED_AS = {"graph": "data-root", "exec-opts": "native.cgroupdriver"}
 _DEFAULT_ROOT = "/var/lib/docker"
 _REPEATED = re.compile(
@@ -61,6 +47,11 @@ def key_of(option: str) -> str:
     return f"{name}s" if _REPEATED.fullmatch(name) else _OTHER_KEYS.get(name, name)
 
 
+def reads_other_file(daemon: ProcessDetails) -> bool:
+    """Return whether a process of Docker takes its settings from another file than daemon.json."""
+    return "--config-file" in dict(daemon_options(daemon.arguments))
+
+
 def declarable(content: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings of a daemon.json that `settings` may have, without the list that chapter 7 maintains."""
     return {
@@ -71,17 +62,17 @@ def declarable(content: Mapping[str, Any]) -> dict[str, Any]:
 
 
 @dataclass(frozen=True)
-class DaemonSettings:
-    """daemon.json, compared with the running daemon.
+class DaemonJson:
+    """The daemon.json of a host.
 
-    waiting: the value in use and the value after a restart, for each setting in which they differ.
+    in_use: the settings that the running daemon reports, beside their values after a restart.
     unreported: the names of the other settings in the file. Their values may be secret.
     invalid: why Docker cannot read the file.
     content: all settings of the file, once the `declared` ones are written.
     reported: the values of `docker info`, by label. silence: why the running daemon did not report them.
     """
 
-    waiting: dict[str, tuple[str, str]]
+    in_use: SettingStates = field(default_factory=lambda: SettingStates("docker"))
     unreported: tuple[str, ...] = ()
     invalid: str = ""
     content: dict[str, Any] = field(default_factory=dict, repr=False, compare=False)
@@ -90,46 +81,37 @@ class DaemonSettings:
     declared: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
 
     @classmethod
-    def of(cls, host: HostFacts, declared: Mapping[str, Any] | None = None) -> DaemonSettings:
+    def of(cls, host: HostFacts, declared: Mapping[str, Any] | None = None) -> DaemonJson:
         """Read a host. Raises FactUnknown, unless only Docker does not answer."""
         daemon = docker_daemon(host)
-        flags = dict(daemon_options(daemon.arguments if daemon else ()))
-        settings = cls({}) if "--config-file" in flags else cls.of_file(text_of(host, SETTINGS) or "", declared or {})
+        if daemon and reads_other_file(daemon):
+            file = cls()
+        else:
+            file = cls.of_file(text_of(host, SETTINGS) or "", declared or {})
         if daemon is None:
-            return settings
-        content = settings.content
-        real_root = RealPath(settings.root)
+            return file
+        real_root = RealPath(file.root)
         host.load([DockerInfo(), real_root])
         try:
             reported = host.need(DockerInfo()).values
         except FactUnknown as error:
-            return replace(settings, silence=error.cause)
-        if settings.invalid or "--config-file" in flags:
-            return replace(settings, reported=reported)
-        root = host.need(real_root)
-        configured = _configured(content, root)
-        if PurePosixPath(daemon.arguments[0]).name.startswith("docker"):  # the flags that a shell passes are unknown
-            if "--log-driver" not in flags:
-                configured.setdefault("log-driver", "json-file")
-            if "--data-root" not in flags:
-                configured.setdefault("data-root", root)
-        used = {name: reported[_REPORTED[name]] for name in configured if _REPORTED[name] in reported}
-        if str(PurePosixPath(used.get("data-root", "")).parent) == root:  # userns-remap adds a directory
-            del used["data-root"]
-        waiting = {name: (value, configured[name]) for name, value in used.items() if value != configured[name]}
-        return replace(settings, waiting=waiting, reported=reported)
+            return replace(file, silence=error.cause)
+        if file.invalid or reads_other_file(daemon):
+            return replace(file, reported=reported)
+        in_use = settings_in_use(file.content, host.need(real_root), daemon.arguments, reported)
+        return replace(file, in_use=in_use, reported=reported)
 
     @classmethod
-    def of_file(cls, text: str, declared: Mapping[str, Any]) -> DaemonSettings:
+    def of_file(cls, text: str, declared: Mapping[str, Any]) -> DaemonJson:
         """Read the text of a daemon.json, without comparing it with a daemon."""
         try:
             content = json.loads(text.removeprefix("\ufeff").strip() or "{}")
         except json.JSONDecodeError as error:
-            return cls({}, invalid=f"{SETTINGS} line {error.lineno} is not valid JSON: {error.msg}")
+            return cls(invalid=f"{SETTINGS} line {error.lineno} is not valid JSON: {error.msg}")
         if not isinstance(content, dict):
-            return cls({}, invalid=f"{SETTINGS} does not contain a JSON object")
+            return cls(invalid=f"{SETTINGS} does not contain a JSON object")
         unreported = tuple(sorted(content.keys() - _ACCOUNTED - declared.keys()))
-        return cls({}, unreported, content=merge_patch(content, declared), declared=declared)
+        return cls(unreported=unreported, content=merge_patch(content, declared), declared=declared)
 
     @property
     def root(self) -> str:
@@ -138,7 +120,12 @@ class DaemonSettings:
 
     def reports(self, key: str) -> bool:
         """Return whether the value of a key in the file was compared with the value in use."""
-        return key in self.content and _REPORTED.get("data-root" if key == "graph" else key) in self.reported
+        return key in self.content and REPORTED.get("data-root" if key == "graph" else key) in self.reported
+
+    @property
+    def waiting(self) -> dict[str, tuple[str, str]]:
+        """The value in use and the value after a restart, for each setting in which they differ."""
+        return self.in_use.changed_values()
 
     @property
     def waiting_keys(self) -> tuple[str, ...]:
@@ -164,73 +151,6 @@ class DaemonSettings:
     def __str__(self) -> str:
         return ", ".join(f"{name} {after} (in use: {now})" for name, (now, after) in self.foreign.items())
 
-    def activated_by(self, change: Change) -> Change:
-        """Return a change of Docker's service with the settings that it activates, behind a gate if there are any.
-
-        Raises StepFailed for a restart after which Docker would not start, or not find its images.
-        """
-        if "restart" not in change.actions:
-            return change
-        if self.invalid:
-            raise StepFailed(f"Docker would not start again: {self.invalid}", "correct the file; Docker still runs")
-        if self.content.keys() & {*_REPORTED, "graph", "exec-opts"}:
-            self.require_answer()
-        if self.unreported:
-            note = f" {SETTINGS} also sets {', '.join(self.unreported)}: Docker does not report their current values\n"
-            change = replace(change, diff=change.diff + note)
-        changes = [
-            SettingChange(name, Setting(now, "docker info"), Setting(after, SETTINGS))
-            for name, (now, after) in self.waiting.items()
-            if name in self.due or cost_of("docker", name) is Cost.IDENTITY
-        ]
-        change = with_costs(change, "docker", changes)
-        if not self.foreign:
-            return change
-        consequence = f"the restart activates {self} of {SETTINGS}, which the runbook did not write"
-        return replace(change, diff=change.diff + before_after(self.foreign)).with_gate(ACTIVATE, consequence)
-
-
-def setting_of(value: object, origin: str) -> Setting | None:
-    """Return a value of daemon.json as masked text."""
-    if value is None:
-        return None
-    return Setting(value if isinstance(value, str) else json.dumps(mask_data(value)), origin)
-
-
-def with_waiting_keys(restart: Change, host: HostFacts, declared: Mapping[str, Any]) -> Change:
-    """Return a restart behind the gates of the unreported keys that others wrote after Docker started.
-
-    `DeclaredDockerSettings` has judged those that the runbook writes. Raises StepFailed as `with_costs` does.
-    """
-    daemon = docker_daemon(host)
-    if daemon is None or "--config-file" in dict(daemon_options(daemon.arguments)):
-        return restart
-    current = _unreported(text_of(host, SETTINGS) or "")
-    loaded = loaded_file(host, SETTINGS, started_at(host, daemon))
-    if loaded is None:
-        staying = [key for key, value in current.items() if declared.get(key, value) == value]
-        return with_possible_costs(restart, "docker", staying, f"{SETTINGS} is newer than the process")
-    former = _unreported(loaded.text)
-    changes = [
-        SettingChange(key, setting_of(former.get(key), SETTINGS), setting_of(current.get(key), SETTINGS))
-        for key in sorted((former.keys() | current.keys()) - declared.keys())
-        if former.get(key) != current.get(key)
-    ]
-    return with_costs(restart, "docker", changes)
-
-
-def _unreported(text: str) -> dict[str, Any]:
-    settings = DaemonSettings.of_file(text, {})
-    return {key: settings.content[key] for key in settings.unreported}
-
-
-def _configured(content: dict[str, Any], root: str) -> dict[str, str]:
-    """Return the settings of `_REPORTED` that daemon.json has, as `docker info` prints them."""
-    options = content.get("exec-opts")
-    given = content | facts("\n".join(map(str, options)) if isinstance(options, list) else "")
-    texts = {name: str(given[name]).lower() for name in _REPORTED if given.get(name) not in (None, "")}
-    return texts | ({"data-root": root} if content.get("data-root") or content.get("graph") else {})
-
 
 @dataclass(frozen=True)
 class SettingsInUse(FactStep, ReportOnlyStep):
@@ -247,7 +167,7 @@ class SettingsInUse(FactStep, ReportOnlyStep):
         return (Unit(UNIT), FileText(SETTINGS))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        settings = DaemonSettings.of(host, self.declared)
+        settings = DaemonJson.of(host, self.declared)
         if settings.invalid:
             return Change(f"{settings.invalid}: correct it, or Docker will not start again", kept=True)
         settings.require_answer()

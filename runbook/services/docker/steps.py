@@ -35,6 +35,7 @@ from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import SETTINGS, DaemonState, daemon_states
 from runbook.services.docker.restart import DockerRestart
 from runbook.services.docker.saved_images import undeclared_images
+from runbook.services.docker.upgrade import upgrade_notes
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
 from runbook.services.marathon.apps.images import image_step
@@ -76,7 +77,7 @@ class DockerPackage(Package):
 
     Without `version`, a new host gets the newest of its repositories. The step refuses a version that is not supported,
     that would hide the stored images, or that does not work with `mesos`, the version of the host's slave. Docker
-    under another package name counts as the installed version. See `DockerRestart` for what an upgrade must not lose.
+    under another package name counts as the installed version. See `upgrade_notes` for what an upgrade must not lose.
     """
 
     mesos: str = ""
@@ -114,7 +115,7 @@ class DockerPackage(Package):
         refuse(lost_storage(hop, driver, is_set=docker.next_driver == driver, d_type=d_type))
         is_running = workload.docker_runs or docker.launch.process is not None
         is_unknown = bool(docker.launch.problem) or (is_running and not docker.is_read)
-        notes = [] if is_unknown else docker.upgrade_notes(hop, name, renamed=name != self.name)
+        notes = [] if is_unknown else upgrade_notes(docker, hop, name, renamed=name != self.name)
         if name != self.name:
             summary = f"replace {name} {hop.current} by {self.name} {hop.desired}"
             diff = before_after({name: (hop.current, "not installed")}) + change.diff
@@ -194,26 +195,42 @@ class DockerService(DockerUnit):
         return due | {"process, options": (options[0], f"{options[1]} (its unit)")}
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        change, docker = super().plan_on(host, pending), DockerRestart.of(host, self.declared)
+        change = super().plan_on(host, pending)
+        docker = DockerRestart.of(host, self.declared)
         if self.running:
             docker.launch.require_known()
         if change is None:
-            if not docker.is_read or not (obstacles := docker.obstacles()):
-                return None
-            summary = f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is"
-            return Change(summary, kept=True)
+            return _report_obstacles(docker)
         if {"restart", "stop"} & set(change.actions):
             docker.refuse_daemons()
-            foreseen = {SETTINGS} if WRITTEN in pending else set()
-            is_rewritten = any(_is_setting(path) for path in pending - foreseen)
-            ended = Workload.of(host).ended(docker.next_restores and not is_rewritten)
-            if ended.at_stake:
-                change = change.with_gate(RESTART, f"the restart ends {ended}").listing(ended.listing)
+            change = _with_ended_containers(change, docker, pending)
         starts_another = "start" in change.actions and docker.is_read
-        return docker.guarded(change) if "restart" in change.actions or starts_another else change
+        if "restart" in change.actions or starts_another:
+            return docker.guarded(change)
+        return change
 
     def script(self, change: Change) -> str:
         return (REMEMBER if "restart" in change.actions else "") + super().script(change)
+
+
+def _report_obstacles(docker: DockerRestart) -> Change | None:
+    """Return the report of what would go wrong at the next start of a Docker that needs no restart now."""
+    if not docker.is_read:
+        return None
+    obstacles = docker.obstacles()
+    if not obstacles:
+        return None
+    return Change(f"at its next start Docker would {'; '.join(obstacles)}: the runbook leaves it as is", kept=True)
+
+
+def _with_ended_containers(change: Change, docker: DockerRestart, pending: frozenset[str]) -> Change:
+    """Return a restart or stop behind the gate `restart-docker`, if it ends containers."""
+    foreseen = {SETTINGS} if WRITTEN in pending else set()
+    is_rewritten = any(_is_setting(path) for path in pending - foreseen)
+    ended = Workload.of(docker.host).ended(docker.next_restores and not is_rewritten)
+    if not ended.at_stake:
+        return change
+    return change.with_gate(RESTART, f"the restart ends {ended}").listing(ended.listing)
 
 
 def _is_setting(path: str) -> bool:

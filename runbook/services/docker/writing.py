@@ -19,10 +19,10 @@ from runbook.facts.files import DirectoryEntries
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.state_directory import state_path
-from runbook.services.common.daemon.costs import with_costs
-from runbook.services.common.daemon.settings import SettingChange
+from runbook.services.common.daemon.costs import costed
+from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.docker.restart import QUERY, DockerRestart
-from runbook.services.docker.settings import DaemonSettings, key_of, setting_of
+from runbook.services.docker.settings import DaemonJson, key_of
 from runbook.site.declared_rules import refused_pairs
 from runbook.site.errors import did_you_mean
 from runbook.steps.json_file import JsonMembers
@@ -64,34 +64,46 @@ class DeclaredDockerSettings(JsonMembers):
         edit = super().plan_on(host, pending)
         if edit is None or edit.content is None or ANYTHING in pending:  # only the installed Docker can be judged
             return edit
-        current, desired = DaemonSettings.of(host), json.loads(edit.content)
+        current = DaemonJson.of(host)
+        desired = json.loads(edit.content)
         changed = [key for key in self.declared if current.content.get(key) != desired.get(key)]
-        _require_keys(host, [key for key in changed if key in desired])
+        written = [key for key in changed if key in desired]
+
+        _require_keys(host, written)
         docker = DockerRestart.of(host, self.declared)
-        docker.require_file_decides([key for key in changed if key in desired])
-        options = {key: value for key in ("bip", "bridge") if (value := docker.next_value(f"--{key}"))}
-        for pair in refused_pairs("docker", options | desired):
-            if not set(pair).isdisjoint(changed):
-                message = f"Docker would have both {' and '.join(pair)}, and does not start with these values"
-                raise StepFailed(message, "remove one of them; null removes a key from daemon.json")
+        docker.require_file_decides(written)
+        _refuse_conflicts(docker, desired, changed)
         if docker.launch.process is not None:
-            docker.guarded(Change("restart", actions=("restart",)))
+            docker.require_allowed()
         elif not host.value(DirectoryEntries(current.root)):  # it has never run
             return edit
-        changes = [
-            SettingChange(key, setting_of(current.content.get(key), SETTINGS), setting_of(desired.get(key), "settings"))
-            for key in changed
-            if not docker.settings.reports(key)  # the restart judges those by their value in use
-        ]
-        if waiting := DaemonSettings.of(host, dict.fromkeys(changed)).due:
-            edit = replace(
-                edit, irreversible=f"Docker has never run with the former {', '.join(waiting)} of {SETTINGS}"
-            )
-        return with_costs(edit, "docker", changes)
+
+        # The restart judges the reported keys by their value in use.
+        unreported = [key for key in changed if not docker.settings.reports(key)]
+        if untried := DaemonJson.of(host, dict.fromkeys(changed)).due:
+            reason = f"Docker has never run with the former {', '.join(untried)} of {SETTINGS}"
+            edit = replace(edit, irreversible=reason)
+        return costed(edit, settings_to_write(current, desired, unreported))
 
     def script(self, change: Change) -> str:
         note = f"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n" if change.content is not None else ""
         return note + super().script(change)
+
+
+def settings_to_write(file: DaemonJson, content: Mapping[str, Any], keys: Sequence[str]) -> SettingStates:
+    """Return these keys of daemon.json, and what its new `content` makes of them."""
+    written = settings_of(content, "settings")
+    desired = {key: written.get(key) for key in keys}
+    return SettingStates("docker", keys, upcoming=settings_of(file.content, SETTINGS), desired=desired)
+
+
+def _refuse_conflicts(docker: DockerRestart, content: dict[str, Any], changed: Sequence[str]) -> None:
+    """Raise StepFailed if Docker does not start with a changed key beside another of its settings."""
+    options = {key: value for key in ("bip", "bridge") if (value := docker.next_value(f"--{key}"))}
+    for pair in refused_pairs("docker", options | content):
+        if not set(pair).isdisjoint(changed):
+            message = f"Docker would have both {' and '.join(pair)}, and does not start with these values"
+            raise StepFailed(message, "remove one of them; null removes a key from daemon.json")
 
 
 def _require_keys(host: HostFacts, keys: Sequence[str]) -> None:

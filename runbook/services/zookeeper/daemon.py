@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -17,18 +17,15 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.ssh.shell import quote
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
-from runbook.services.common.daemon.costs import activating, with_costs
+from runbook.services.common.daemon.costs import costed, listing_foreign
 from runbook.services.common.daemon.flag_source import ZK_FILE
-from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
-from runbook.services.zookeeper.config import DIRECTORIES
 from runbook.services.zookeeper.files import MemberFiles, note_files
-from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, is_directory, newest_log
+from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, newest_log
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
-from runbook.services.zookeeper.restart import MemberRestart
+from runbook.services.zookeeper.restart import MemberRestart, refuse_moved_data, settings_to_activate
 from runbook.services.zookeeper.running import RunningSettings
-from runbook.services.zookeeper.settings import with_waiting_keys
 from runbook.site import Site
 from runbook.steps import CommandService
 from runbook.steps.services import starts
@@ -63,7 +60,8 @@ class MemberService(CommandService):
         return len(times) == 2 and abs(times[0] - times[1]) < WRITTEN_TOGETHER
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        change, running = super().plan_on(host, pending), self.running_settings
+        change = super().plan_on(host, pending)
+        running = self.running_settings
         if change is not None or running is None or not running.differences:
             return change
         process = self.process_on(host)
@@ -164,32 +162,12 @@ class ManagedMember(MemberService):
             change = replace(change, summary=f"{change.summary} (as user {files.user})")
         changed = files.changes(self.site.zookeeper.allowed_settings)
         if "stop" not in change.actions:
-            return replace(change, diff=change.diff + "".join(f"+foreign {file}\n" for file in changed))
-        change = with_costs(change, "zookeeper", self._moved_data(files.member))
-        change = with_waiting_keys(change, files.member)
-        waiting = [str(file) for file in changed if file.waits]
-        comparison = self._compared(files, pending)
-        waiting += [f"{setting} gets another value" for setting in comparison.changed]
-        if comparison.inherited:
-            note = f" kept from the process: {', '.join(comparison.inherited)}\n"
-            change = replace(change, diff=change.diff + note, content=comparison.exports.encode())
-        return activating(change, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
+            return listing_foreign(change, changed)
 
-    def _moved_data(self, member: HostMember) -> Iterator[SettingChange]:
-        """Yield the directories that others have changed in zoo.cfg since the process started.
-
-        `Settings` has judged what the parameters change. A process that does not report its directories has at least
-        created version-2 in them.
-        """
         reported = self.running_settings.differences if self.running_settings else {}
-        for key in DIRECTORIES:
-            if key in reported:
-                before, after = member.files.resolved(*reported[key])
-                if not after or before != after:
-                    yield SettingChange(key, *(Setting(path, self.zoo_cfg) for path in reported[key]))
-        logs = member.files.path_of("dataLogDir")
-        if logs and not is_directory(member.host, f"{logs}/version-2"):
-            yield SettingChange("dataLogDir", Setting("another directory", "its process"), Setting(logs, self.zoo_cfg))
+        refuse_moved_data(files.member, self.zoo_cfg, reported)
+        change = costed(change, settings_to_activate(files.member))
+        return self._compared(files, pending).guarded(change, [str(file) for file in changed if file.waits])
 
     def _compared(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
         """Compare the process with its next start. Raises StepFailed if that would lose a setting."""
@@ -224,8 +202,9 @@ class ManagedMember(MemberService):
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Raises StepFailed if the former zoo.cfg has someone's edit that would hide the member's data."""
-        moved = replace(self, running_settings=None)._moved_data(HostMember(self.site, host))
-        return with_costs(super().plan_rollback(host, former), "zookeeper", moved)
+        rollback = super().plan_rollback(host, former)
+        refuse_moved_data(HostMember(self.site, host), self.zoo_cfg, reported={})
+        return rollback
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         log = newest_log(host, self.site.zookeeper.log_dir)
@@ -235,7 +214,8 @@ class ManagedMember(MemberService):
         return "user=$(member_user)\n"
 
     def _prepare(self, change: Change) -> str:
-        zookeeper, text = self.site.zookeeper, _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
+        zookeeper = self.site.zookeeper
+        text = _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
         if change.is_rollback:
             return f"{text}inherited=$(cat {_FORMER_VARIABLES}) || exit 1\n"
         text += f"inherited={quote((change.content or b'').decode())}\n"
@@ -243,15 +223,17 @@ class ManagedMember(MemberService):
             text += _KEEP_VARIABLES if "stop" in change.actions else f"inherited=$(cat {_FORMER_VARIABLES})\n"
         if zookeeper.start_at_boot:
             text += f"! has_own_unit || unit={UNIT}\n"
-        for directory in (zookeeper.pid_dir, zookeeper.log_dir) if starts(change) else ():
-            text += make_directory(directory, '"$user"') + " || exit 1\n"
+        if starts(change):
+            for directory in (zookeeper.pid_dir, zookeeper.log_dir):
+                text += make_directory(directory, '"$user"') + " || exit 1\n"
         return text
 
     def _command(self, action: str) -> str:
-        unit, by_unit = ("$unit", _START_UNIT) if action == "start" else ("$running", 'systemctl stop "$running"')
         if action == "start":
+            unit, by_unit = "$unit", _START_UNIT
             by_script = f'inheriting "$user" env LC_ALL={quote(self.locale)} {shlex.join(self.start)}'
         else:
+            unit, by_unit = "$running", 'systemctl stop "$running"'
             by_script = f'ZOOPIDFILE="$pids" {shlex.join(self.stop)}'
         return f'if [ -n "{unit}" ]; then\n  {by_unit}\nelse {by_script} ${{config:+"$config"}}\nfi'
 

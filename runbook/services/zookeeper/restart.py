@@ -1,4 +1,4 @@
-"""What a member's process has and its next start would lack: options of the JVM, variables, user and zoo.cfg.
+"""What the restart of a member activates, and what it loses: keys of zoo.cfg, options of the JVM, variables, user.
 
 A process that was started from a login has inherited variables that no file of ZooKeeper sets. A start by zkServer.sh
 gets them again. A unit cannot be given them, so such a restart is refused.
@@ -9,19 +9,23 @@ Sources: zkServer.sh and zkEnv.sh of ZooKeeper 3.4 to 3.8.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
 from runbook.facts.files import FileText, RealPath
 from runbook.facts.processes import Process, ProcessDetails
 from runbook.facts.system import ProgramPath
+from runbook.remote.engine.change import Change
 from runbook.remote.ssh.shell import quote
 from runbook.secrets import MASK, mask_arguments
+from runbook.services.common.daemon.costs import activating, refuse_identity_changes
 from runbook.services.common.daemon.hiding import hidden
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery, NextStart
+from runbook.services.common.daemon.loaded_file import SettingsFile
+from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
-from runbook.services.zookeeper.config import PROCESS, zoo_cfg_path
+from runbook.services.zookeeper.config import DIRECTORIES, PROCESS, ZooCfg, foreign_settings, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, config_of, is_directory
 from runbook.steps.services import started_at
 
@@ -37,6 +41,49 @@ _VARIABLES = re.compile(
 """The other variables that the scripts or the JVM read."""
 _OPTION = re.compile(r"-X(?:m[xsn]|ss)|-XX:[-+]?\w+|-[^=:]+")
 _DEFAULT_HEAP = "-Xmx1000m"  # zkEnv.sh, from 3.5 on
+
+
+def settings_to_activate(member: HostMember) -> SettingStates:
+    """Return the keys that others may have written to zoo.cfg after the member started. Raises FactUnknown."""
+    if member.process is None:
+        return SettingStates("zookeeper")
+    file = SettingsFile(
+        "zookeeper",
+        member.files.path,
+        "zoo.cfg",
+        _further_keys(member.config),
+        parse=lambda backup: _further_keys(ZooCfg.parse(backup.data)),
+    )
+    own = next((host for host in member.site.hosts if host.name == member.host.name), None)
+    declared = member.site.declared(own, "zookeeper") if own else member.site.zookeeper.settings
+    return file.edited_since(started_at(member.host, member.process), member.host, declared)
+
+
+def _further_keys(config: ZooCfg) -> dict[str, str]:
+    """Return the keys that differ from their defaults. Directories and members have guards of their own."""
+    return foreign_settings(config, (*DIRECTORIES, *config.groups), config.servers)
+
+
+def refuse_moved_data(member: HostMember, zoo_cfg: str, reported: Mapping[str, tuple[str, str]]) -> None:
+    """Raise StepFailed if others have changed a directory in the file `zoo_cfg` since the process started.
+
+    `reported`: its `running_differences`. A process that does not report its directories has at least created
+    version-2 in them. What the parameters change was judged before it was written.
+    """
+    for key in DIRECTORIES:
+        if key not in reported:
+            continue
+        running, upcoming = reported[key]
+        real_running, real_upcoming = member.files.resolved(running, upcoming)
+        if not real_upcoming or real_running != real_upcoming:
+            refuse_identity_changes(_move(key, running, upcoming, zoo_cfg))
+    logs = member.files.path_of("dataLogDir")
+    if logs and not is_directory(member.host, f"{logs}/version-2"):
+        refuse_identity_changes(_move("dataLogDir", "another directory", logs, zoo_cfg))
+
+
+def _move(key: str, old: str, new: str, zoo_cfg: str) -> SettingStates:
+    return SettingStates("zookeeper", [key], settings_of({key: old}, "its process"), settings_of({key: new}, zoo_cfg))
 
 
 @dataclass(frozen=True)
@@ -58,29 +105,29 @@ class MemberRestart:
 
         `edited`: whether a file of ZooKeeper is newer than the process. Raises StepFailed if the process is unknown.
         """
-        site, running = member.site, member.process
-        launch = _launch(member, running) if running else None
-        if running is None or launch is None or (process := launch.process) is None:
-            raise StepFailed("could not read the command line of ZooKeeper", "check the host, then run this again")
+        start = _Start.read(member, unit)
         same_starter = unit == member.unit
-        edited = same_starter and (edited or (bool(unit) and not launch.unchanged))
-        start = _Start(member, launch, process, launch.next_start if unit else None)
+        has_edited_unit = bool(unit) and not start.launch.unchanged
+        edited = same_starter and (edited or has_edited_unit)
         inherited = {} if unit else start.needs(edited)
         missing, is_certain = start.lacks(inherited)
         if same_starter and not edited and not is_certain:  # the same files computed them for the process
             missing = {}
-        if (other := config_of(member.host, running)) and not member.is_config(other):
-            missing[f"the configuration {other} (expected {zoo_cfg_path(site)})"] = False
-        if start.unit is not None:
-            if site.zookeeper.user is None and same_starter:
-                missing |= dict.fromkeys(launch.lost(options=False), False)
-            config = start.unit.arguments[-1]
-            is_path = re.fullmatch(r"/([\w/.-]| (?!/))+\.cfg", config)
-            if is_path and config not in (process.arguments[-1], zoo_cfg_path(site)):
-                missing[f"the configuration {process.arguments[-1]} (the unit has {config})"] = False
+        missing |= dict.fromkeys(start.lacks_identity(same_starter), False)
         changed = [setting for setting, has_successor in missing.items() if has_successor and edited]
         lost = [setting for setting in missing if setting not in changed]
         return cls(inherited, tuple(map(_masked, changed)), tuple(map(_masked, lost)))
+
+    def guarded(self, restart: Change, edited: Sequence[str]) -> Change:
+        """Return a restart with the inherited variables, behind a gate if it activates changes by others.
+
+        `edited`: the descriptions of the files that they have changed since the process started.
+        """
+        if self.inherited:
+            note = f" kept from the process: {', '.join(self.inherited)}\n"
+            restart = replace(restart, diff=restart.diff + note, content=self.exports.encode())
+        waiting = [*edited, *(f"{setting} gets another value" for setting in self.changed)]
+        return activating(restart, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
 
     @property
     def exports(self) -> str:
@@ -114,12 +161,40 @@ class _Start:
     process: DaemonProcess
     unit: NextStart | None
 
+    @classmethod
+    def read(cls, member: HostMember, unit: str) -> _Start:
+        """Raises StepFailed if the process is unknown."""
+        launch = _launch(member, member.process) if member.process else None
+        if launch is None or launch.process is None:
+            raise StepFailed("could not read the command line of ZooKeeper", "check the host, then run this again")
+        return cls(member, launch, launch.process, launch.next_start if unit else None)
+
+    def lacks_identity(self, same_starter: bool) -> list[str]:
+        """Describe the zoo.cfg and the user of the process, if the start would have others."""
+        member = self.member
+        assert member.process is not None
+        expected = zoo_cfg_path(member.site)
+        lost = []
+        loaded = config_of(member.host, member.process)
+        if loaded and not member.is_config(loaded):
+            lost.append(f"the configuration {loaded} (expected {expected})")
+        if self.unit is None:
+            return lost
+        if member.site.zookeeper.user is None and same_starter:
+            lost += self.launch.lost(options=False)
+        running, upcoming = self.process.arguments[-1], self.unit.arguments[-1]
+        is_path = re.fullmatch(r"/([\w/.-]| (?!/))+\.cfg", upcoming)
+        if is_path and upcoming not in (running, expected):
+            lost.append(f"the configuration {running} (the unit has {upcoming})")
+        return lost
+
     def needs(self, edited: bool) -> dict[str, str]:
         """Return the variables of the process that the files do not provide.
 
         The scripts prepend to the flags and to the class path, which must not grow with every restart.
         """
-        environment, (missing, _) = self.process.environment, self.lacks({})
+        environment = self.process.environment
+        missing, _ = self.lacks({})
         wanted = {setting for setting, has_successor in missing.items() if not (has_successor and edited)}
         needed = {
             name: value
@@ -145,28 +220,33 @@ class _Start:
     def lacks(self, inherited: Mapping[str, str]) -> tuple[dict[str, bool], bool]:
         """Return the missing settings, each with whether it gets another value; and whether the start is known."""
         command = self.unit.arguments if self.unit else ()
-        by_script = not any(PROCESS in word for word in command)
         shell = Shell(self.launch.files, self.launch.absent)
         shell.export(self.unit.environment if self.unit else inherited, "")
-        words, scripts = list(command), ""
-        if by_script:
-            zookeeper = self.member.site.zookeeper
-            conf = f"{zookeeper.home}/conf"
-            if "ZOOCFGDIR" in self.process.environment or not is_directory(self.member.host, conf):
-                conf = zookeeper.conf_dir
-            for name in _ENVIRONMENT_FILES:
-                shell.source(f"{conf}/{name}")
-            words = [word for name in _FLAGS for word in shell.variables.get(name, "").split()]
-            texts = [text for path, text in shell.files.items() if path.endswith(("/zkServer.sh", "/zkEnv.sh"))]
-            scripts = re.sub(r"""(?m)^\s*(#|echo ).*|["']""", "", "\n".join(texts))
-            if "ZK_SERVER_HEAP" in scripts and "ZK_SERVER_HEAP" in shell.variables:
-                words.append(f"-Xmx{shell.variables['ZK_SERVER_HEAP']}m")
-            elif "ZK_SERVER_HEAP" in scripts:
-                scripts += f" {_DEFAULT_HEAP}"
+        if any(PROCESS in word for word in command):  # the unit runs Java itself
+            words, scripts = list(command), ""
+        else:
+            words, scripts = self._follow_scripts(shell)
         missing = self._lacks_options(words, scripts) | self._lacks_variables(shell.variables, scripts)
         is_complete = shell.complete and (self.unit is None or self.unit.complete)
         read = [value for name, value in shell.variables.items() if _VARIABLES.fullmatch(name) and name != "CLASSPATH"]
         return missing, is_complete and not any(UNKNOWN in text for text in (*words, *read))
+
+    def _follow_scripts(self, shell: Shell) -> tuple[list[str], str]:
+        """Source what zkServer.sh does. Return the options of the JVM that this sets, and the code of the scripts."""
+        zookeeper = self.member.site.zookeeper
+        conf = f"{zookeeper.home}/conf"
+        if "ZOOCFGDIR" in self.process.environment or not is_directory(self.member.host, conf):
+            conf = zookeeper.conf_dir
+        for name in _ENVIRONMENT_FILES:
+            shell.source(f"{conf}/{name}")
+        words = [word for name in _FLAGS for word in shell.variables.get(name, "").split()]
+        texts = [text for path, text in shell.files.items() if path.endswith(("/zkServer.sh", "/zkEnv.sh"))]
+        scripts = re.sub(r"""(?m)^\s*(#|echo ).*|["']""", "", "\n".join(texts))
+        if "ZK_SERVER_HEAP" in scripts and "ZK_SERVER_HEAP" in shell.variables:
+            words.append(f"-Xmx{shell.variables['ZK_SERVER_HEAP']}m")
+        elif "ZK_SERVER_HEAP" in scripts:
+            scripts += f" {_DEFAULT_HEAP}"
+        return words, scripts
 
     def _lacks_options(self, words: list[str], scripts: str) -> dict[str, bool]:
         given, names = set(map(_hidden, words)), set(map(_name, words))

@@ -1,4 +1,4 @@
-"""What the hosts of the members show over SSH: the process, its id, and the member lists on disk and in force."""
+"""Compare the running members with their files: the process, its id, its settings, and the list of members."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from runbook.facts.files import FileText, PathStatus, text_of
 from runbook.remote.engine.targets import READ_ONLY_HINT
 from runbook.remote.hosts import Hosts
 from runbook.services.common.daemon.loaded_file import backup_at
+from runbook.services.common.daemon.settings import Setting, SettingStates, settings_of
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
 from runbook.services.zookeeper.client import four_letter_word
@@ -233,61 +234,79 @@ def refuse_split(site: Site, members: Mapping[str, RunningMember], former: HostP
     compared = running or [host for host, member in joined.items() if member.has_served]
     gone = f"server.{former.myid}" if former else ""
     differing = [host for host in compared if could_split(joined[host].in_force, site, new_hosts, gone)]
-    if 2 * len(differing) <= len(compared):
-        unread = [f"{host}: {member.problem}" for host, member in members.items() if member.problem]
-        if 2 * len(differing) + len(unread) > len(compared):
-            message = f"could not determine the members of the existing ZooKeeper ensemble: {'; '.join(unread)}"
-            raise StepFailed(message, "repair that on the host, then run this again")
-        return
-    current = ", ".join(f"{key}={value}" for key, value in joined[differing[0]].in_force.servers.items())
+    if 2 * len(differing) > len(compared):
+        raise _split_refusal(site, differing[0], joined[differing[0]].in_force, is_running=bool(running))
+    _refuse_unread(members, tolerated=len(compared) - 2 * len(differing))
+
+
+def _refuse_unread(members: Mapping[str, RunningMember], tolerated: int) -> None:
+    unread = [f"{host}: {member.problem}" for host, member in members.items() if member.problem]
+    if len(unread) > tolerated:
+        message = f"could not determine the members of the existing ZooKeeper ensemble: {'; '.join(unread)}"
+        raise StepFailed(message, "repair that on the host, then run this again")
+
+
+def _split_refusal(site: Site, host: str, in_force: ZooCfg, *, is_running: bool) -> StepFailed:
+    current = ", ".join(f"{key}={value}" for key, value in in_force.servers.items())
     desired = ", ".join(f"{key}={value}" for key, value in server_lines(site).items())
     hint = (
         f"correct the parameters, or change one member at a time: runbook operate change_members {site.file} "
         "-p previous=EARLIER_PARAMETER_FILE"
     )
-    if not running:
+    if not is_running:
         hint += (
             ", after chapter 1 has started the members with that file. If a majority of them is lost for good, correct "
             f"the lines server.N in {zoo_cfg_path(site)} by hand"
         )
-    raise StepFailed(
+    return StepFailed(
         "the parameters change the members of an existing ZooKeeper ensemble, which could then elect two leaders; "
-        f"nothing was changed.\nmembers on {differing[0]}: {current}\nmembers in the parameters: {desired}",
+        f"nothing was changed.\nmembers on {host}: {current}\nmembers in the parameters: {desired}",
         hint,
     )
 
 
-def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple[str, str]]:
-    """Return the settings in which a running ZooKeeper differs from its zoo.cfg: running and configured value.
+def settings_in_use(conf: str, config: ZooCfg, myid: int) -> SettingStates:
+    """Return the settings that a member reports, beside those that a start would take from its zoo.cfg.
 
     `conf` is the member's answer to the four-letter word `conf`; settings that are missing in it are not compared. A
     standalone ZooKeeper does not report the settings of an ensemble. `myid` is the member's desired id.
     """
     pairs = (line.split("=", 1) for line in conf.splitlines() if "=" in line)
-    running = {key.strip(): value.strip() for key, value in pairs}
-    differences = {}
-    for key, value in _effective_settings(config).items():
-        current = running.get(key, value)
-        if key in DIRECTORIES:
-            current = current.removesuffix("/version-2")
-            comparable = value.startswith("/") and current.startswith("/")
-            if comparable and not same_path(current, value):
-                differences[key] = (current, value)
-        elif current != value:
-            differences[key] = (current, value)
+    reported = {key.strip(): value.strip() for key, value in pairs}
+    upcoming = _effective_settings(config)
+    running = {key: reported.get(key, value) for key, value in upcoming.items()}
+    for key in running.keys() & DIRECTORIES:
+        running[key] = running[key].removesuffix("/version-2")
+    in_ensemble = len(config.servers) > 1 and "serverId" in reported
+    if in_ensemble:
+        running["myid"] = reported["serverId"]
+        upcoming["myid"] = str(myid)
+    if in_ensemble and "membership:" in conf:  # from 3.5 on
+        members = {key for key in reported if re.fullmatch(r"server\.\d+", key)}
+        for key in sorted(members | config.servers.keys()):
+            running[key] = reported.get(key, "none")
+            upcoming[key] = config.servers.get(key, "none")
+    return SettingStates(
+        "zookeeper", list(running), settings_of(running, "its process"), settings_of(upcoming, "zoo.cfg"), same=_same
+    )
+
+
+def running_differences(conf: str, config: ZooCfg, myid: int) -> dict[str, tuple[str, str]]:
+    """Return the changes of `settings_in_use` as a plan shows them: running and configured value, by name."""
+    differences = settings_in_use(conf, config, myid).changed_values()
     if differences.get("dataLogDir") == differences.get("dataDir"):  # it only follows dataDir
         differences.pop("dataLogDir", None)
-    if len(config.servers) < 2 or "serverId" not in running:
-        return differences
-    if running["serverId"] != str(myid):
-        differences["myid"] = (running["serverId"], str(myid))
-    if "membership:" in conf:  # from 3.5 on
-        members = {key: value for key, value in running.items() if re.fullmatch(r"server\.\d+", key)}
-        for key in sorted(members.keys() | config.servers.keys()):
-            current, desired = members.get(key, "none"), config.servers.get(key, "none")
-            if _voter(current) != _voter(desired) or _voter(current) is None:
-                differences[key] = (current, desired)
     return differences
+
+
+def _same(key: str, running: Setting, upcoming: Setting) -> bool:
+    if key in DIRECTORIES:
+        is_comparable = running.value.startswith("/") and upcoming.value.startswith("/")
+        return not is_comparable or same_path(running.value, upcoming.value)
+    if key.startswith("server."):
+        voter = _voter(running.value)
+        return voter is not None and voter == _voter(upcoming.value)
+    return running.value == upcoming.value
 
 
 def _effective_settings(config: ZooCfg) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""The keys of zoo.cfg that each version reads, and what a change of them costs.
+"""The keys of zoo.cfg that each version reads. config.py parses the file.
 
 ZooKeeper turns a key that it does not know into the Java property `zookeeper.KEY`, so a mistyped one has no effect and
 causes no error. The lists have the keys of `QuorumPeerConfig` and the properties that the server reads.
@@ -11,15 +11,9 @@ from __future__ import annotations
 
 from fnmatch import fnmatchcase
 
-from runbook.remote.engine.change import Change
-from runbook.services.common.daemon.costs import with_costs, with_possible_costs
-from runbook.services.common.daemon.loaded_file import loaded_file
-from runbook.services.common.daemon.settings import Setting, SettingChange
 from runbook.services.versions.table import VersionRange
-from runbook.services.zookeeper.config import DIRECTORIES, ZooCfg, foreign_settings
-from runbook.services.zookeeper.member import HostMember
+from runbook.services.zookeeper.config import ZooCfg, foreign_settings
 from runbook.site.declared_rules import why_refused
-from runbook.steps.services import started_at
 
 KEYS_SINCE = {
     (): """dataLogDir clientPortAddress maxClientCnxns minSessionTimeout maxSessionTimeout electionAlg syncEnabled
@@ -71,31 +65,3 @@ def declarable(config: ZooCfg) -> dict[str, str]:
         for key, value in foreign_settings(config, (), {}).items()
         if versions_with(key) and not why_refused("zookeeper", key, value)
     }
-
-
-def with_waiting_keys(restart: Change, member: HostMember) -> Change:
-    """Return a restart behind the gates of the keys that others wrote to zoo.cfg after the member started.
-
-    `DeclaredKeys` has judged those that the runbook writes. Raises StepFailed as `with_costs` does.
-    """
-    if member.process is None:
-        return restart
-    path, current = member.files.path, _further_keys(member.config)
-    own = next((host for host in member.site.hosts if host.name == member.host.name), None)
-    declared = member.site.declared(own, "zookeeper") if own else member.site.zookeeper.settings
-    loaded = loaded_file(member.host, path, started_at(member.host, member.process))
-    if loaded is None:
-        staying = [key for key, setting in current.items() if declared.get(key, setting.value) == setting.value]
-        return with_possible_costs(restart, "zookeeper", staying, f"{path} is newer than the process")
-    if loaded.path == path:
-        return restart
-    former = _further_keys(ZooCfg.parse(loaded.data))
-    keys = sorted((former.keys() | current.keys()) - declared.keys())
-    changes = [SettingChange(key, former.get(key), current.get(key)) for key in keys]
-    return with_costs(restart, "zookeeper", (change for change in changes if change.before != change.after))
-
-
-def _further_keys(config: ZooCfg) -> dict[str, Setting]:
-    """Return the keys that differ from their defaults. Directories and members have guards of their own."""
-    values = foreign_settings(config, (*DIRECTORIES, *config.groups), config.servers)
-    return {key: Setting(value, "zoo.cfg") for key, value in values.items()}

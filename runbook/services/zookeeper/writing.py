@@ -11,8 +11,8 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.remote.engine.change import Change
-from runbook.services.common.daemon.costs import with_costs
-from runbook.services.common.daemon.settings import Setting, SettingChange
+from runbook.services.common.daemon.costs import costed
+from runbook.services.common.daemon.settings import SettingStates, settings_of
 from runbook.services.common.machines import MachineReport
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.versions.inventory import zookeeper_jar_version
@@ -76,10 +76,24 @@ class Settings(EditedFile):
         return (*super().needed_facts, *(self.admin_server.needed_facts if self.admin_server else ()))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        present, files = host.value(self._file), ConfigFiles(host, self.path, self.pid_file)
+        present = host.value(self._file)
         if present is not None and present.kind != "file":
             self.present(host)  # raises
-        config = ZooCfg.parse(present.data.removeprefix(BOM.encode("latin-1")) if present else b"")
+        content = present.data if present else b""
+        config = ZooCfg.parse(content.removeprefix(BOM.encode("latin-1")))
+        step = self._fitted_to(host, config)._without_found(host, content, config)
+        edit = step._edit(host, pending, config)
+        if self.declared is None:
+            return edit
+        edit = self.declared.judged(edit, config, host)
+        if self.defers and HostMember(self.declared.site, host).process is not None:
+            own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
+            return replace(step, values=own, declared=None)._edit(host, pending, config)
+        return edit
+
+    def _fitted_to(self, host: HostFacts, config: ZooCfg) -> Settings:
+        """Return the step for the paths, names and version of a host. Raises StepFailed if zoo.cfg must not change."""
+        files = ConfigFiles(host, self.path, self.pid_file)
         step = replace(
             self,
             same_dirs=self._same_dirs(config.values.get("dataDir"), files),
@@ -89,18 +103,10 @@ class Settings(EditedFile):
             upcoming = self.declared.applied_to(config) if self.declared else config
             step = replace(step, values=(*self.values, *self.admin_server.settings(upcoming, host).items()))
         if config.dynamic_file is not None:
-            step = step._without_members(config, files.dynamic)
-        elif config.groups:
+            return step._without_members(config, files.dynamic)
+        if config.groups:
             self._check_groups(config)
-        step = step._without_found(host, present.data if present else b"", config)
-        edit = step._edit(host, pending, config)
-        if self.declared is None:
-            return edit
-        edit = self.declared.judged(edit, config, host)
-        if self.defers and HostMember(self.declared.site, host).process is not None:
-            own = tuple(pair for pair in step.values if pair[0] not in self.declared.values)
-            return replace(step, values=own, declared=None)._edit(host, pending, config)
-        return edit
+        return step
 
     def _without_found(self, host: HostFacts, content: bytes, config: ZooCfg) -> Settings:
         """Return the step without the keys that stay as found: left to ZooKeeper's default, or written another way."""
@@ -147,7 +153,8 @@ class Settings(EditedFile):
             return frozenset({value})
         resolved, desired = files.resolved(value, self.data_dir)
         known = value and resolved and desired
-        if resolved == desired if known else same_path(value, self.data_dir):
+        is_same = resolved == desired if known else same_path(value, self.data_dir)
+        if is_same:
             # a relative path depends on where ZooKeeper is started, so it is replaced
             return frozenset({value} if value.startswith("/") else ())
         directory = resolved if known else posixpath.normpath(value)
@@ -206,28 +213,18 @@ class Settings(EditedFile):
 
     def _edited(self, before: bytes) -> bytes:
         text = before.decode("latin-1").removeprefix(BOM)
-        lines, settings = natural_lines(text), tuple(parse_settings(text))
-        desired = dict((*self.values, *self.members, *((("peerType", "observer"),) if self.observer else ())))
-        current = {key: [setting for setting in settings if setting.key == key] for key in desired}
+        desired = dict((*self.values, *self.members))
+        if self.observer:
+            desired["peerType"] = "observer"
         right = self._right(text, desired)
-        unwanted = [setting for setting in settings if self._is_unwanted(setting)]
+        unwanted = [setting for setting in parse_settings(text) if self._is_unwanted(setting)]
         if right == desired.keys() and not unwanted and not before.startswith(BOM.encode("latin-1")):
             return before
         # If the file must be written anyway, keep only values with the desired meaning but another spelling.
-        kept = {key for key in right if current[key][0].value != desired[key]}
-        rewritten = [setting for key in desired if key not in kept for setting in current[key]]
-        for setting in (*unwanted, *rewritten):
-            lines[setting.first : setting.end] = [""] * (setting.end - setting.first)
-        appended = ""
-        for key, value in desired.items():
-            if current[key] and key not in kept:
-                lines[current[key][0].first] = f"{key}={value}\n"
-            elif not current[key]:
-                appended += f"{key}={value}\n"
-        after = "".join(lines)
-        if appended and after and not after.endswith(("\n", "\r")):
-            after += "\n"
-        return (after + appended).encode("latin-1")
+        current = ZooCfg(text).values
+        kept = {key for key in right if current[key] != desired[key]}
+        written = {key: value for key, value in desired.items() if key not in kept}
+        return _rewrite(text, written, unwanted).encode("latin-1")
 
     def _is_unwanted(self, setting: PropertyLine) -> bool:
         """Return whether to remove a setting: one declared as null, a stray voter, or `peerType` of an observer."""
@@ -273,11 +270,8 @@ class DeclaredKeys:
         They are asked here, because any start activates the file. Raises StepFailed for a key that the member does not
         read, or with which it would lose its data.
         """
+        self._refuse_unknown_keys()
         changed = self.changed(config)
-        for key in (key for key, value in self.values.items() if value is not None):
-            if versions_with(key) is None:
-                hint = did_you_mean(key, " ".join(KEYS_SINCE.values()).split()) or "remove it from `settings`"
-                raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
         if edit is None or not changed:
             return edit
         member = HostMember(self.site, host)
@@ -285,14 +279,13 @@ class DeclaredKeys:
         self._require_version([key for key, value in changed.items() if value is not None], host, has_run)
         if not has_run:
             return edit
-        defaults = {**DEFAULTS, "dataLogDir": member.data_dir}
-        changes = []
-        for key, value in changed.items():
-            before, after = config.values.get(key) or defaults.get(key), value or defaults.get(key)
-            if not (before and after and same_path(before, after)):
-                old = Setting(before, member.files.path) if before else None
-                changes.append(SettingChange(key, old, Setting(after, "settings") if after else None))
-        return with_costs(edit, "zookeeper", changes)
+        return costed(edit, settings_to_write(member, config, changed))
+
+    def _refuse_unknown_keys(self) -> None:
+        for key, value in self.values.items():
+            if value is not None and versions_with(key) is None:
+                hint = did_you_mean(key, " ".join(KEYS_SINCE.values()).split()) or "remove it from `settings`"
+                raise StepFailed(f"ZooKeeper has no setting {key}, and would ignore it", hint)
 
     def _require_version(self, keys: list[str], host: HostFacts, has_run: bool) -> None:
         zookeeper = self.site.zookeeper
@@ -307,3 +300,36 @@ class DeclaredKeys:
             if not version and has_run:
                 message = f"{key} needs ZooKeeper {versions}, and no jar in {zookeeper.home} shows the version"
                 raise StepFailed(message, "set zookeeper.version")
+
+
+def settings_to_write(member: HostMember, config: ZooCfg, values: Mapping[str, str | None]) -> SettingStates:
+    """Return the keys of a zoo.cfg that get these `values`. One without a value has its default. Raises FactUnknown."""
+    defaults = {**DEFAULTS, "dataLogDir": member.data_dir or None}
+    upcoming = settings_of({key: config.values.get(key) or defaults.get(key) for key in values}, member.files.path)
+    written = settings_of({key: value or defaults.get(key) for key, value in values.items()}, "settings")
+    return SettingStates(
+        "zookeeper",
+        names=list(values),
+        upcoming=upcoming,
+        desired={key: written.get(key) for key in values},
+        same=lambda _key, old, new: same_path(old.value, new.value),
+    )
+
+
+def _rewrite(text: str, values: Mapping[str, str], unwanted: Sequence[PropertyLine]) -> str:
+    """Return a zoo.cfg without the `unwanted` lines, and with one line for each value: its first, or a new last one."""
+    lines = natural_lines(text)
+    replaced = [setting for setting in parse_settings(text) if setting.key in values]
+    for setting in (*unwanted, *replaced):
+        lines[setting.first : setting.end] = [""] * (setting.end - setting.first)
+    first_line = {setting.key: setting.first for setting in reversed(replaced)}
+    appended = ""
+    for key, value in values.items():
+        if key in first_line:
+            lines[first_line[key]] = f"{key}={value}\n"
+        else:
+            appended += f"{key}={value}\n"
+    edited = "".join(lines)
+    if appended and edited and not edited.endswith(("\n", "\r")):
+        edited += "\n"
+    return edited + appended

@@ -16,7 +16,7 @@ from runbook.facts.processes import Process
 from runbook.facts.yum import Offer, OfferedPackage
 from runbook.remote.engine.change import Change
 from runbook.services.docker.restart import DockerRestart
-from runbook.services.docker.settings import DaemonSettings
+from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.steps import REGISTRY_DROP_IN, DockerPackage, DockerService
 from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
@@ -169,7 +169,7 @@ def test_live_restore_spares_only_containers_that_both_daemons_keep(
     change = host.plan(step)
     assert change is not None
     gates = ("restart-docker",) if ended else ()
-    if "live-restore" in DaemonSettings.of(host.facts()).waiting:
+    if "live-restore" in DaemonJson.of(host.facts()).waiting:
         gates += ("activate-foreign-flags",)
     assert (change.actions, change.gates) == (("restart",), gates)
     assert [container for container in containers if container in change.consequence] == ended

@@ -17,6 +17,7 @@ from runbook.pages.board.readers import event_of
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.running import running_differences
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.daemon import checks, steps
 from runbook.services.mesos import steps as mesos
@@ -191,9 +192,9 @@ def test_a_process_of_1_8_is_compared_with_its_variables() -> None:
     host = write_variables(MesosHost(), file, {"MARATHON_HOSTNAME": "a"})
     write_unit(host, "marathon", f"EnvironmentFile={file}", "ExecStart=/usr/share/marathon/bin/marathon")
     start(host, "marathon", (), {"MARATHON_HOSTNAME": "a"})
-    assert Flags.read(source, host.facts()).differences(frozenset()) == {}
+    assert running_differences(Flags.read(source, host.facts()), frozenset()) == {}
     start(host, "marathon", (), {"MARATHON_HOSTNAME": "b"})
-    differences = Flags.read(source, host.facts()).differences(frozenset())
+    differences = running_differences(Flags.read(source, host.facts()), frozenset())
     assert differences == {"process, MARATHON_HOSTNAME": ("b", f"a ({file})")}
 
 

@@ -19,7 +19,7 @@ from fnmatch import fnmatchcase
 
 from runbook.errors import StepFailed
 from runbook.remote.engine.change import Change
-from runbook.services.common.daemon.settings import SECONDS, SettingChange
+from runbook.services.common.daemon.settings import SECONDS, SettingChange, SettingStates
 from runbook.site.declared import DaemonRole
 
 UNLISTED = "change-setting"
@@ -302,27 +302,39 @@ def cost_of(role: DaemonRole, name: str) -> Cost | None:
     return row.cost if row else None
 
 
-def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChange]) -> Change:
-    """Return a restart behind the gates that its changes of settings need. Raises StepFailed for `Cost.IDENTITY`.
+def costed(change: Change, settings: SettingStates) -> Change:
+    """Return a write or a start behind the gates that its changes of settings need.
 
-    The caller leaves out a change only if a guard of its own has judged it, such as that of the masters' quorum.
+    Raises StepFailed for `Cost.IDENTITY`. An uncertain setting gets a gate instead: nothing is refused on suspicion.
+    The caller leaves out a setting only if a guard of its own judges it, such as that of the masters' quorum.
     """
+    change = with_costs(change, settings.role, settings.changes())
+    for name, reason in sorted(settings.uncertain.items()):
+        change = _with_gate(change, row_of(settings.role, name), f"{name} may change, because {reason}")
+    return change
+
+
+def refuse_identity_changes(settings: SettingStates) -> None:
+    """Raise StepFailed if a change would cost the daemon its identity or state."""
+    for change in settings.changes():
+        _refuse_identity_change(settings.role, change)
+
+
+def with_costs(restart: Change, role: DaemonRole, changes: Iterable[SettingChange]) -> Change:
+    """Return a restart behind the gates of these changes. Raises StepFailed for `Cost.IDENTITY`."""
     for change in changes:
+        _refuse_identity_change(role, change)
         row = row_of(role, change.name)
-        if _is_harmless(role, row, change):
-            continue
-        if row and row.cost is Cost.IDENTITY:
-            origin = f" ({change.after.origin})" if change.after else ""
-            raise StepFailed(f"{change}{origin} is refused: {row.effect}", row.hint)
-        restart = _with_gate(restart, row, str(change))
+        if not _is_harmless(role, row, change):
+            restart = _with_gate(restart, row, str(change))
     return restart
 
 
-def with_possible_costs(restart: Change, role: DaemonRole, names: Iterable[str], reason: str) -> Change:
-    """Return a restart behind the gates of settings that it may change. Nothing is refused on that suspicion."""
-    for name in sorted(names):
-        restart = _with_gate(restart, row_of(role, name), f"{name} may change, because {reason}")
-    return restart
+def _refuse_identity_change(role: DaemonRole, change: SettingChange) -> None:
+    row = row_of(role, change.name)
+    if row and row.cost is Cost.IDENTITY and not _is_harmless(role, row, change):
+        origin = f" ({change.after.origin})" if change.after else ""
+        raise StepFailed(f"{change}{origin} is refused: {row.effect}", row.hint)
 
 
 def _with_gate(restart: Change, row: CostRow | None, change: str) -> Change:
@@ -350,7 +362,12 @@ def _is_harmless(role: DaemonRole, row: CostRow | None, change: SettingChange) -
 
 def activating(change: Change, foreign: Iterable[object], consequence: str) -> Change:
     """Add a gate to the change and list the `foreign` settings that its restart activates, if there are any."""
-    lines = "".join(f"+foreign {item}\n" for item in foreign)
-    if not lines:
+    settings = list(foreign)
+    if not settings:
         return change
-    return replace(change, diff=change.diff + lines).with_gate(ACTIVATE, consequence)
+    return listing_foreign(change, settings).with_gate(ACTIVATE, consequence)
+
+
+def listing_foreign(change: Change, foreign: Iterable[object]) -> Change:
+    """Return the change with a line in its diff for each of the `foreign` settings."""
+    return replace(change, diff=change.diff + "".join(f"+foreign {setting}\n" for setting in foreign))

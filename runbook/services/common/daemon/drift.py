@@ -1,4 +1,4 @@
-"""Drift around a packaged daemon: copies of it that its unit does not control, and the permissions of its files."""
+"""Drift around a packaged daemon: foreign flags, processes outside its unit, and the permissions of its files."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.foreign import foreign_flags
+from runbook.services.common.daemon.running import in_force
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 
@@ -101,7 +103,7 @@ class ForeignFlags(FactStep, ReportOnlyStep):
         flags = self.known or Flags.read(self.flags, host)
         flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
-        foreign = [(flag, effects[flags.in_force(flag)]) for flag in flags.foreign(self.allowed)]
+        foreign = [(flag, effects[in_force(flags, flag)]) for flag in foreign_flags(flags, self.allowed)]
         if not foreign:
             return None
         summary = "; ".join(f"{flag.masked_word} ({flag.path}; {effect})" for flag, effect in foreign)

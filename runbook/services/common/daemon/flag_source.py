@@ -16,6 +16,7 @@ from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree, HostFile, IsShellScript
 from runbook.facts.options import parse_options
+from runbook.services.common.daemon.costs import Cost, cost_of
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery
 from runbook.services.common.daemon.settings import Setting
@@ -24,6 +25,9 @@ from runbook.services.common.daemon.unit_file import environment_file
 from runbook.site.declared import DaemonRole
 
 ZK_FILE = "/etc/mesos/zk"
+
+SETTING_VARIABLES = "LIBPROCESS_[A-Z_]+|GLOG_[a-z_]+|JAVA_OPTS|MESOSPHERE_[A-Z_]+"
+"""Matches the variables that configure these daemons without being flags."""
 
 _ASSIGNED = re.compile(r"(?m)^[ \t]*(?:export[ \t]+)?([A-Za-z_]\w*)=")
 
@@ -59,6 +63,11 @@ class ConfiguredFlag(Setting):
     def masked_word(self) -> str:
         """The flag or variable as its file has it, with a secret value masked."""
         return f"{self.variable}={self.masked_option.partition('=')[2]}" if self.variable else self.masked_option
+
+    def is_among(self, names: frozenset[str]) -> bool:
+        """Return whether parameters name it: by its name, as its option is spelled, or by its variable."""
+        option = self.option.partition("=")[0].removeprefix("--")
+        return not names.isdisjoint({self.name, option, option.lower(), self.variable})
 
     def __str__(self) -> str:
         return f"{self.masked_word} ({self.path})"
@@ -166,6 +175,10 @@ class FlagSource(Packaging):
     def same(self, name: str, value: str, other: str) -> bool:
         """Return whether the program treats two values of a setting as equal."""
         return value.split() == other.split()
+
+    def holds_state(self, name: str) -> bool:
+        """Return whether the daemon needs a flag to find its state or its cluster. A registration can be reset."""
+        return cost_of(self.role, name) is Cost.IDENTITY and name not in self.registered
 
     def excluding(self, name: str) -> Sequence[str]:
         """Return the flags beside which the program does not start with this one."""
@@ -324,13 +337,14 @@ class ForeignUnit(Packaging):
         if prefix is None or name == "ULIMIT":  # only the package's script reads that one
             return None
         edit = source.as_variable(name, value, source.drop_in, prefix)
-        units = [
-            path
-            for path in launch.unit_files
-            if not path.endswith(".conf") or path.rpartition("/")[2] <= source.drop_in.rpartition("/")[2]
-        ]
+        units = self._read_before_drop_in(launch)
         if current and not (current.variable and current.path in units):
             return None
         later = (text for path, text in launch.files.items() if path not in (*units, *source.defaults))
         resets = re.compile(rf"(?m)^[^#\n]*((?<![{{$\w]){edit.variable}\b|^Environment=\s*$)")
         return None if any(map(resets.search, later)) else edit
+
+    def _read_before_drop_in(self, launch: Launch) -> list[str]:
+        """Return the files of the unit that the runbook's drop-in overrides, and that drop-in itself."""
+        own = self.source.drop_in.rpartition("/")[2]
+        return [path for path in launch.unit_files if not path.endswith(".conf") or path.rpartition("/")[2] <= own]

@@ -31,6 +31,9 @@ from runbook.services.common.daemon.named_files import NamedFiles
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.steps.services import started_at
 
+MANAGER = "systemctl set-environment"
+"""The place of the variables that systemd passes to every unit."""
+
 _UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
 """The places of units, by precedence."""
 _SHELL = re.compile(r"(.*/)?(ba|da)?sh")
@@ -237,7 +240,7 @@ class LaunchQuery:
     ) -> NextStart | None:
         if not service.get("ExecStart"):
             return None
-        shell.export(host.need(ManagerEnvironment()), "systemctl set-environment")
+        shell.export(host.need(ManagerEnvironment()), MANAGER)
         for line, place in service.get("Environment", ()):
             shell.export(unit_file.assignments(_words(host, line)), place)
         for line, _ in service.get("EnvironmentFile", ()):

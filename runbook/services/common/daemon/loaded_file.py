@@ -2,9 +2,44 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
 from runbook.facts import HostFacts
 from runbook.facts.files import DirectoryEntries, FileText, HostFile
 from runbook.remote.ssh.state_directory import state_path
+from runbook.services.common.daemon.settings import SettingStates, settings_of
+from runbook.site.declared import DaemonRole
+
+
+@dataclass(frozen=True)
+class SettingsFile:
+    """The file of settings of ZooKeeper or Docker.
+
+    `name`: how messages call it. `values`: what it has now. `parse`: returns the same of an earlier version.
+    """
+
+    role: DaemonRole
+    path: str
+    name: str
+    values: Mapping[str, object] = field(repr=False)
+    parse: Callable[[HostFile], Mapping[str, object]]
+
+    def edited_since(self, started: float, host: HostFacts, declared: Mapping[str, object]) -> SettingStates:
+        """Return the settings that others may have written after the daemon `started`. Raises FactUnknown.
+
+        What the runbook writes for the `declared` settings is left out: its cost is asked before the write.
+        """
+        loaded = loaded_file(host, self.path, started)
+        if loaded is None:
+            staying = [key for key, value in self.values.items() if declared.get(key, value) == value]
+            return SettingStates(self.role, uncertain=dict.fromkeys(staying, f"{self.path} is newer than the process"))
+        if loaded.path == self.path:
+            return SettingStates(self.role)
+        running = settings_of(self.parse(loaded), self.name)
+        upcoming = settings_of(self.values, self.name)
+        names = sorted((running.keys() | upcoming.keys()) - declared.keys())
+        return SettingStates(self.role, names, running, upcoming)
 
 
 def loaded_file(host: HostFacts, path: str, started: float) -> HostFile | None:

@@ -12,13 +12,14 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.costs import refuse_identity_changes
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit, FlagSource, is_variable
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.settings import Setting
 from runbook.services.common.daemon.writing import (
     edits_for,
+    settings_to_write,
 )
 from runbook.services.common.daemon.znodes import refusal_of_cluster
 from runbook.site import HostParameters, Role
@@ -120,10 +121,10 @@ def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple
 
 def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Mapping[str, Flags]) -> None:
     """Judge a new or stopped daemon by those that run: it joins their election, and shares their state."""
-    names = {edit.name for edit in edits if flags.holds_state(edit.name)}
-    for other in (other for other in daemons.values() if other.running):
-        changes = other.changes(edits)
-        with_costs(Change(""), flags.source.role, (change for change in changes if change.name in names))
+    names = {edit.name for edit in edits if flags.source.holds_state(edit.name)}
+    for other in daemons.values():
+        if other.running:
+            refuse_identity_changes(settings_to_write(other, edits, names))
 
 
 def _require_flag(name: str, setting: Setting, known: Mapping[str, bool], unit: str) -> None:

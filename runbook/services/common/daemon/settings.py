@@ -1,12 +1,15 @@
-"""The settings of a daemon on one host, as three mappings: running, at the next start, and desired."""
+"""The one model of settings: `SettingStates` holds those of any daemon on one host, and compares them."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+import json
+from collections.abc import Callable, Container, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
+from runbook.secrets import mask_data
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.start_script import UNKNOWN
+from runbook.site.declared import DaemonRole
 
 SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "secs": 1, "mins": 60, "hrs": 3600, "days": 86400, "weeks": 604800}
 """The units of a duration in a flag of Mesos (stout's `duration.hpp`)."""
@@ -26,6 +29,33 @@ class Setting:
     def is_known(self) -> bool:
         """Whether the value is known without running a program of the host."""
         return UNKNOWN not in self.value
+
+    @property
+    def meaning(self) -> object:
+        """What is compared, unless a daemon has spellings of its own."""
+        return self.value
+
+
+@dataclass(frozen=True)
+class JsonSetting(Setting):
+    """A setting that is no text. Its `value` is masked, so only its `data` shows that a secret in it has changed."""
+
+    data: object = field(repr=False)
+
+    @property
+    def meaning(self) -> object:
+        return self.data
+
+
+def settings_of(values: Mapping[str, object], origin: str) -> dict[str, Setting]:
+    """Return texts or values of JSON as settings from one `origin`. A value None is not set."""
+    settings = {}
+    for name, value in values.items():
+        if isinstance(value, str):
+            settings[name] = Setting(value, origin)
+        elif value is not None:
+            settings[name] = JsonSetting(json.dumps(mask_data(value)), origin, value)
+    return settings
 
 
 DesiredSettings = Mapping[str, Setting | None]
@@ -48,3 +78,49 @@ class SettingChange:
             return "(not set)"
         value = shown(hidden(self.name, setting.value))
         return shown(f"{self.name}={value}").partition("=")[2]  # the name may tell that JSON is an environment
+
+
+def _same_meaning(name: str, setting: Setting, other: Setting) -> bool:
+    return setting.meaning == other.meaning
+
+
+@dataclass(frozen=True)
+class SettingStates:
+    """Settings of one daemon on one host: in its process, in its files, and as the runbook is about to write them."""
+
+    role: DaemonRole
+    names: Sequence[str] = ()
+    """The settings that may differ, in the order in which plans and gates list them."""
+    running: Mapping[str, Setting] | None = None
+    """The values of the process. None if no process shows them: then its files stand in for it."""
+    upcoming: Mapping[str, Setting] = field(default_factory=dict)
+    """The values that a start would read from the files as they are."""
+    desired: DesiredSettings = field(default_factory=dict)
+    """The values that the runbook puts in their place before that start. None: it removes the setting."""
+    same: Callable[[str, Setting, Setting], bool] = field(default=_same_meaning, repr=False, compare=False)
+    """Returns whether the daemon treats two values of the named setting as equal."""
+    uncertain: Mapping[str, str] = field(default_factory=dict)
+    """Further settings that may change but cannot be compared, each with the reason."""
+
+    def changes(self) -> list[SettingChange]:
+        """Return what the next start changes, once the desired values are written."""
+        current = self.upcoming if self.running is None else self.running
+        next_start = {**self.upcoming, **self.desired}
+        changes = []
+        for name in self.names:
+            before, after = current.get(name), next_start.get(name)
+            if before is None or after is None or not self.same(name, before, after):
+                changes.append(SettingChange(name, before, after))
+        return changes
+
+    def changed_values(self) -> dict[str, tuple[str, str]]:
+        """Return the old and the new value of each change that has both, by name. They are not masked."""
+        return {
+            change.name: (change.before.value, change.after.value)
+            for change in self.changes()
+            if change.before and change.after
+        }
+
+    def only(self, names: Container[str]) -> SettingStates:
+        """Return the states with the comparison limited to these names."""
+        return replace(self, names=[name for name in self.names if name in names])

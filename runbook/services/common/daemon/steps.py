@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.wording import plural
-from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile, PathStatus
@@ -19,16 +17,18 @@ from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.services.common.daemon.costs import (
-    DROP,
     Cost,
     activating,
     cost_of,
-    with_costs,
-    with_possible_costs,
+    costed,
+    listing_foreign,
 )
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
-from runbook.services.common.daemon.settings import DesiredSettings, SettingChange
+from runbook.services.common.daemon.foreign import foreign_flags
+from runbook.services.common.daemon.restart import guarded, settings_to_activate
+from runbook.services.common.daemon.running import running_differences, waiting_flags
+from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged
 from runbook.steps.services import starts
@@ -213,74 +213,34 @@ class ConfiguredDaemon(PackagedDaemon):
         return [edit for edit in self.edits if edit.path in pending]
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        now, edits = self._read(host, pending), self._made(pending)
-        flags = now.after(edits)
-        flags.launch.require_known()
-        if flags.elsewhere:
-            assert flags.launch.process is not None
-            is_due = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
-            if is_due or not self.running or not flags.launch.process.unit or flags.differences(self._named):
-                flags.require_own_unit()
-            return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
+        current = self._read(host, pending)
+        current.launch.require_known()
+        edits = self._made(pending)
+        written = current.after(edits)
+        if written.elsewhere:
+            return self._leave_elsewhere(written, pending)
+
         change = super().plan_on(host, pending)
         if change is None:
             return None
-        flags.require_known()
+        written.require_known()
         if not starts(change):
             return change
-        if flags.launch.process is None:
-            foreign = "".join(f"+foreign {flag}\n" for flag in flags.foreign(self._named))
-            change = replace(change, diff=change.diff + foreign)
+
+        if written.launch.process is None:
+            change = listing_foreign(change, foreign_flags(written, self._named))
         elif "restart" in change.actions:
-            change = self._restart(change, flags)
-        return self._with_costs(change, now, pending)
+            change = guarded(change, self.name, written, self._named)
+        return costed(change, settings_to_activate(current, edits, self._named, self.watched, pending))
 
-    def _with_costs(self, start: Change, now: Flags, pending: frozenset[str]) -> Change:
-        """Add the gates of the settings that a start changes. Raises StepFailed for a change of identity."""
-        role, edits = self.flags.role, self._made(pending)
-        watched = {path: self.flags.switch(path.rpartition("/")[2].removeprefix("?"))[0] for path in self.watched}
-        by_name = {name for path, name in watched.items() if path in pending}  # so that plan and apply ask alike
-        for change in now.changes(edits):
-            if change.name in watched.values() and cost_of(role, change.name) is not Cost.IDENTITY:
-                by_name.add(change.name)
-            elif self._has_cost(change, now, edits):
-                start = with_costs(start, role, [change])
-        listed = [name for name in by_name if cost_of(role, name) in (Cost.LEADER, Cost.TASKS)]
-        return with_possible_costs(start, role, listed, "this chapter writes its file")
-
-    def _restart(self, change: Change, flags: Flags) -> Change:
-        """Add the gates for what a restart activates and drops. Raises StepFailed if none covers that."""
-        waiting = flags.waiting(self._named)
-        consequence = f"the restart activates {plural(len(waiting), 'foreign flag')}: {', '.join(map(str, waiting))}"
-        change = activating(change, waiting, consequence)
-        managed = frozenset(self.declared) | (self.flags.own if flags.uses_script else frozenset())
-        needed = (flag for name, flag in flags.running.items() if name in self.flags.own - managed)
-        needed = (flag for flag in needed if flags.holds_state(flag.name))
-        if missing := [flag.masked_option for flag in needed if flags.next_value(flag.name) is None]:
-            place = flags.launch.next_start.place if flags.launch.next_start else "its unit"
-            message = f"a restart of {self.name} would lose {', '.join(missing)}"
-            raise StepFailed(message, f"write that as plain text in {place}, then run this again")
-        if lost := flags.lost(managed):
-            return change.with_gate(DROP, f"the restart drops {', '.join(lost)}, which only the running process has")
-        return change
-
-    def _has_cost(self, change: SettingChange, now: Flags, edits: Sequence[Edit]) -> bool:
-        """Return whether the table of costs judges a change, and no other guard or gate."""
-        source, name = self.flags, change.name
-        if name in source.judged | source.registered:
-            return False
-        if name in self.declared:
-            return True
-        cost, is_known = cost_of(source.role, name), change.after is None or change.after.is_known
-        if cost is Cost.IDENTITY:  # the step that writes such a flag guards it
-            return is_known and all(edit.name != name for edit in edits)
-        if name in source.own:
-            return is_known and cost is not None
-        if cost is not None:
-            return True
-        # Of the unlisted settings, a foreign one and a dropped one have gates of their own.
-        flag = now.upcoming.get(name)
-        return flag in now.waiting(frozenset()) and flag not in now.waiting(self._named)
+    def _leave_elsewhere(self, flags: Flags, pending: frozenset[str]) -> Change:
+        """Report a daemon that another unit runs. Raises StepFailed if it needs a change, or no unit runs it."""
+        assert flags.launch.process is not None
+        gets_new_files = ANYTHING in pending or not pending.isdisjoint(self.restart_if_newer)
+        needs_change = gets_new_files or not self.running or running_differences(flags, self._named)
+        if needs_change or not flags.launch.process.unit:
+            flags.require_own_unit()
+        return Change(f"{flags.elsewhere}; the runbook leaves it as is", kept=True)
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
         daemon = super().read_daemon(host)
@@ -302,7 +262,8 @@ class ConfiguredDaemon(PackagedDaemon):
         differences = super().compare_on(host, pending)
         if "state" in differences or not self.running:
             return differences
-        return {**differences, **self._read(host).after(self._made(pending)).differences(self._named)}
+        written = self._read(host).after(self._made(pending))
+        return {**differences, **running_differences(written, self._named)}
 
     def _stale(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         reasons = super()._stale(host, pending)
@@ -312,8 +273,9 @@ class ConfiguredDaemon(PackagedDaemon):
         reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
         if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
             return reasons
-        only_foreign = flags.is_parsed and flags.waiting(self._named) and not flags.differences(self._named)
-        return [] if only_foreign else reasons
+        if flags.is_parsed and waiting_flags(flags, self._named) and not running_differences(flags, self._named):
+            return []  # only foreign flags have changed
+        return reasons
 
 
 def _is_unread(path: str, flags: Flags) -> bool:

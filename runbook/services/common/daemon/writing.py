@@ -17,18 +17,17 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from runbook.errors import StepFailed
-from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
-from runbook.services.common.daemon.costs import with_costs
+from runbook.services.common.daemon.costs import refuse_identity_changes
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.protection import without_digest
-from runbook.services.common.daemon.settings import DesiredSettings, Setting
+from runbook.services.common.daemon.settings import DesiredSettings, Setting, SettingStates
 from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.daemon.znodes import ZnodeFlag
 from runbook.services.common.precautions import KEEP_QUORUM
@@ -40,25 +39,49 @@ _ONE_ASSIGNMENT = re.compile(r"""(?:'[^']*'|"(?:[^"\\]|\\.)*"|\$\([^()]*\)|\s#.*
 
 def edits_for(desired: DesiredSettings, flags: Flags) -> tuple[Edit, ...]:
     """Return the edits that put settings in force at the next start. Raises StepFailed if one cannot be."""
-    source = flags.source
     values = {name: setting.value if setting else None for name, setting in desired.items()}
     values = {name: value for name, value in values.items() if value is None or not _is_excluded(name, flags)}
-    for name in filter(source.znodes.__contains__, values):
-        url, upcoming = values[name], flags.next_value(name) or ""
-        if url is None:  # as found: the start script takes it from ZK_FILE
-            continue
-        is_written = without_digest(upcoming) != without_digest(url) and not _same(name, upcoming, url, flags)
-        ZnodeFlag(flags, name, url).require_same(changes=is_written)
+    _refuse_other_znodes(values, flags)
     edits: list[Edit] = []
     for name, value in values.items():
-        edits += _own_edits(name, value, flags) if name in source.own else _declared_edits(name, value, flags)
-    declared = values.keys() - source.own - source.registered
-    with_costs(Change(""), source.role, (change for change in flags.changes(edits) if change.name in declared))
-    after = flags.after(edits).upcoming
-    for name, other in source.needs:
-        if declared & {name, other} and name in after and after[name].value != "false" and other not in after:
-            raise StepFailed(f"{source.unit} does not start with --{name} but without --{other}", "declare both")
+        if name in flags.source.own:
+            edits += _own_edits(name, value, flags)
+        else:
+            edits += _declared_edits(name, value, flags)
+    declared = values.keys() - flags.source.own - flags.source.registered
+    refuse_identity_changes(settings_to_write(flags, edits, declared))
+    _refuse_incomplete_pairs(declared, flags.after(edits))
     return tuple(edits)
+
+
+def settings_to_write(flags: Flags, edits: Sequence[Edit], names: set[str]) -> SettingStates:
+    """Return the settings with these names, and what `edits` make of them.
+
+    Their gates are those of the restart, which withholds the files until it is approved (`ConfiguredDaemon`).
+    """
+    return flags.states(edits).only(names)
+
+
+def _refuse_other_znodes(values: Mapping[str, str | None], flags: Flags) -> None:
+    for name, url in values.items():
+        if name not in flags.source.znodes:
+            continue
+        if url is None:  # as found: the start script takes it from ZK_FILE
+            continue
+        upcoming = flags.next_value(name) or ""
+        is_written = without_digest(upcoming) != without_digest(url) and not _same(name, upcoming, url, flags)
+        ZnodeFlag(flags, name, url).require_same(changes=is_written)
+
+
+def _refuse_incomplete_pairs(declared: set[str], written: Flags) -> None:
+    """Raise StepFailed if the declared settings leave a flag without another one that it needs."""
+    for name, other in written.source.needs:
+        if declared.isdisjoint({name, other}):
+            continue
+        is_set = name in written.upcoming and written.upcoming[name].value != "false"
+        if is_set and other not in written.upcoming:
+            message = f"{written.source.unit} does not start with --{name} but without --{other}"
+            raise StepFailed(message, "declare both")
 
 
 def is_satisfied(name: str, setting: Setting | None, flags: Flags) -> bool:
@@ -109,81 +132,138 @@ def _is_excluded(name: str, flags: Flags) -> bool:
 
 def _own_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
     """Return the edits for a setting with a parameter of its own. One that changes nothing keeps its file watched."""
-    source, current, home = flags.source, flags.upcoming.get(name), flags.source.home(name, value)
-    writable = flags.uses_script and not flags.elsewhere
+    current = flags.upcoming.get(name)
     if current is None:
-        default = source.implied.get(name)
-        if name == "hostname" and name not in flags.effective:  # the slave found its name by itself
-            default = flags.hostname
-        is_default = value is None or (default is not None and _same(name, default, value, flags))
-        if writable:
-            runs_without = flags.launch.process is not None and name not in flags.effective
-            return [] if value is not None and is_default and runs_without else [home]
-        return [] if is_default or name in source.detected else _moved(name, value, None, flags)
-    is_home = writable and current.origin.rstrip("/") == home.origin
-    twice = {bool(flag.variable) for flag in flags.assigned if flag.name == name and _is_argument(flag, source)}
-    if writable and len(twice) > 1:  # `FlagDirectory` names both places
-        return [home]
+        return _add_own(name, value, flags)
+    home = flags.source.home(name, value)
+    if _reads_own_places(flags) and _is_passed_twice(name, flags):
+        return [home]  # `FlagDirectory` names both places
     if value is None:
-        return [home] if is_home and current.value != source.implied.get(name) else []
+        is_removed = _is_at(home, current, flags) and current.value != flags.source.implied.get(name)
+        return [home] if is_removed else []
     if _same(name, current.value, value, flags) and _digest(current.value) == _digest(value):
-        return [home] if is_home and _is_spelled_alike(home, current, flags) else []
-    if writable and not is_home and flags.is_computed(name):
-        running = flags.running_value(name)
-        if name in source.detected if running is None else _same(name, running, value, flags):
-            return []
+        is_watched = _is_at(home, current, flags) and _is_spelled_alike(home, current, flags)
+        return [home] if is_watched else []
+    return _change_own(name, value, current, flags)
+
+
+def _add_own(name: str, value: str | None, flags: Flags) -> list[Edit]:
+    """Return the edits for a setting with a parameter of its own that is set nowhere."""
+    default = flags.source.implied.get(name)
+    if name == "hostname" and name not in flags.effective:  # the slave found its name by itself
+        default = flags.hostname
+    is_default = value is not None and default is not None and _same(name, default, value, flags)
+    if _reads_own_places(flags):
+        runs_without = flags.launch.process is not None and name not in flags.effective
+        if is_default and runs_without:
+            return []  # writing it would only cause a restart
+        return [flags.source.home(name, value)]
+    if value is None or is_default or name in flags.source.detected:
+        return []
+    return _moved(name, value, None, flags)
+
+
+def _change_own(name: str, value: str, current: ConfiguredFlag, flags: Flags) -> list[Edit]:
+    """Return the edits for a setting with a parameter of its own that has another value."""
+    home = flags.source.home(name, value)
+    is_home = _is_at(home, current, flags)
+    if _reads_own_places(flags) and not is_home and _may_stay_computed(name, value, flags):
+        return []
+    refers_to_url_file = home.text is None
     loses_digest = _digest(current.value) and not _digest(value)
-    if is_home and not (loses_digest and home.text is None):  # a step guards the credentials in its own file
-        return [home]
-    if home.text is None and _comes_from_url_file(current, flags):
+    if is_home and not (loses_digest and refers_to_url_file):
+        return [home]  # a step guards the credentials in its own file
+    if refers_to_url_file and _comes_from_url_file(current, flags):
         return []  # the other place takes the URL from that file, which is written
     if loses_digest:
         raise _refusal(name, value, current, flags)
     return _moved(name, value, current, flags)
 
 
+def _may_stay_computed(name: str, value: str, flags: Flags) -> bool:
+    if not flags.is_computed(name):
+        return False
+    running = flags.running_value(name)
+    if running is None:
+        return name in flags.source.detected  # the daemon finds this value by itself
+    return _same(name, running, value, flags)
+
+
+def _reads_own_places(flags: Flags) -> bool:
+    """Return whether the daemon gets what the runbook writes to its own places in the package's files."""
+    return flags.uses_script and not flags.elsewhere
+
+
+def _is_at(home: Edit, current: ConfiguredFlag, flags: Flags) -> bool:
+    return _reads_own_places(flags) and current.origin.rstrip("/") == home.origin
+
+
+def _is_passed_twice(name: str, flags: Flags) -> bool:
+    """Return whether both a variable and a file put a flag on the command line."""
+    arguments = [flag for flag in flags.assigned if flag.name == name and _is_argument(flag, flags.source)]
+    return any(flag.variable for flag in arguments) and any(not flag.variable for flag in arguments)
+
+
 def _moved(name: str, value: str | None, current: ConfiguredFlag | None, flags: Flags) -> list[Edit]:
     """Return the edits for a setting with a parameter of its own that is not in the runbook's own place."""
-    source, home = flags.source, flags.source.home(name, value)
-    if not flags.elsewhere:
-        edit = source.on(flags.launch).placed(name, value, current, flags.launch)
-        if edit == home:
-            return [home]
-        # Only in their own files do steps guard the quorum, a work_dir, and the credentials in a URL.
-        if not _digest(value or "") and (name in source.znodes or not flags.holds_state(name)):
-            if current and _is_editable(current, flags) and not _is_expanded(current, flags):
-                return [_in_place(name, value, current, source)]
-            if edit and (current is None or current.is_known):
-                return [edit]
+    source = flags.source
+    if flags.elsewhere:
+        raise _refusal(name, value, current, flags)
+    edit = source.on(flags.launch).placed(name, value, current, flags.launch)
+    home = source.home(name, value)
+    if edit == home:
+        return [home]
+    # Only in their own files do steps guard the quorum, a work_dir, and the credentials in a URL.
+    needs_own_file = _digest(value or "") or (source.holds_state(name) and name not in source.znodes)
+    if needs_own_file:
+        raise _refusal(name, value, current, flags)
+    if current and _is_editable(current, flags) and not _is_expanded(current, flags):
+        return [_in_place(name, value, current, source)]
+    if edit and (current is None or current.is_known):
+        return [edit]
     raise _refusal(name, value, current, flags)
 
 
 def _declared_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
-    source, current = flags.source, flags.upcoming.get(name)
-    if flags.elsewhere:  # without a unit, only its process shows what it has
-        current = current or flags.effective.get(name)
-    edits: list[Edit]
-    if source.home(name, value).value is None:  # also a switch that is turned off by leaving it out
-        edits, unwanted = [], [flag for flag in flags.assigned if flag.name == name]
+    """Return the edits for one of the `flags` of the parameters."""
+    current = flags.upcoming.get(name)
+    if current is None and flags.elsewhere:  # without a unit, only its process shows what it has
+        current = flags.effective.get(name)
+    if flags.source.home(name, value).value is None:  # also a switch that is turned off by leaving it out
+        edits = [_removal(flag, value, flags) for flag in flags.assigned if flag.name == name]
+        edits.reverse()
     elif current and _same(name, current.value, value or "", flags):
-        edits, unwanted = [], []
+        edits = []
     else:
-        if current and _is_editable(current, flags):
-            edit: Edit | None = _in_place(name, value, current, source)
-        else:
-            edit = source.on(flags.launch).placed(name, value, current, flags.launch)
-        if edit is None or (edit.variable and not _can_assign(edit, flags)):
-            raise _refusal(name, value, current, flags)
-        is_respelled = current and not current.variable and current.origin != edit.origin
-        is_renamed = current and edit.variable and current.variable != edit.variable
-        edits, unwanted = [edit], [current] if current and (is_respelled or is_renamed) else []
-    for flag in unwanted:
-        if not _is_editable(flag, flags):
-            raise _refusal(name, value, flag, flags)
-        edits.insert(0, Edit(name, None, flag.path, flag.variable))
+        edits = _set_declared(name, value, current, flags)
     if edits:
         flags.require_own_unit()
     return edits
+
+
+def _set_declared(name: str, value: str | None, current: ConfiguredFlag | None, flags: Flags) -> list[Edit]:
+    """Return the edit that sets a value, after the removal of another spelling of that setting."""
+    edit: Edit | None
+    if current and _is_editable(current, flags):
+        edit = _in_place(name, value, current, flags.source)
+    else:
+        edit = flags.source.on(flags.launch).placed(name, value, current, flags.launch)
+    if edit is None or (edit.variable and not _can_assign(edit, flags)):
+        raise _refusal(name, value, current, flags)
+    if current is None:
+        return [edit]
+    is_respelled = not current.variable and current.origin != edit.origin
+    is_renamed = edit.variable and current.variable != edit.variable
+    if is_respelled or is_renamed:
+        return [_removal(current, value, flags), edit]
+    return [edit]
+
+
+def _removal(flag: ConfiguredFlag, desired: str | None, flags: Flags) -> Edit:
+    """Return the edit that removes a setting from one place. Raises StepFailed if that place must not be edited."""
+    if not _is_editable(flag, flags):
+        raise _refusal(flag.name, desired, flag, flags)
+    return Edit(flag.name, None, flag.path, flag.variable)
 
 
 def _in_place(name: str, value: str | None, current: ConfiguredFlag, source: FlagSource) -> Edit:
@@ -250,8 +330,13 @@ def _is_spelled_alike(edit: Edit, current: ConfiguredFlag, flags: Flags) -> bool
 
 
 def _refusal(name: str, value: str | None, current: ConfiguredFlag | None, flags: Flags) -> StepFailed:
-    start, unit = flags.launch.next_start, flags.source.unit
-    place = current.origin if current else start.place if start else "its command line"
+    unit = flags.source.unit
+    if current:
+        place = current.origin
+    elif flags.launch.next_start:
+        place = flags.launch.next_start.place
+    else:
+        place = "its command line"
     option = name if is_variable(name) else f"--{name}"
     if current and not current.is_known:
         hint = (
@@ -275,7 +360,8 @@ def _digest(url: str) -> str:
 
 def write(edits: Sequence[Edit], flags: Flags, files: Sequence[Step] = ()) -> Iterator[Step]:
     """Yield the steps that make edits. `files`: steps that take the place of the plain one for their path."""
-    source, special = flags.source, {path: step for step in files for path in step.touches}
+    source = flags.source
+    special = {path: step for step in files for path in step.touches}
     has_files = any(edit.value is not None and not edit.variable for edit in edits)
     if has_files and (flags.lacks_directory or source.directory in special):
         yield Directory(source.directory)
@@ -283,12 +369,19 @@ def write(edits: Sequence[Edit], flags: Flags, files: Sequence[Step] = ()) -> It
         if not edit.variable:
             yield special.get(edit.path) or _file(edit, flags)
     for path in dict.fromkeys(edit.path for edit in edits if edit.variable):
-        lines = tuple(_line(edit, flags) for edit in edits if edit.path == path)
-        if path == source.drop_in:
-            yield Directory(path.rpartition("/")[0])
-            lines = ((r"\[Service\]", "[Service]"), *lines)
-        step = special.get(path)
-        yield replace(step, lines=lines) if isinstance(step, Lines) else Lines(path, lines)
+        yield from _write_variables(path, edits, flags, special.get(path))
+
+
+def _write_variables(path: str, edits: Sequence[Edit], flags: Flags, special: Step | None) -> Iterator[Step]:
+    """Yield the steps for those of the edits that are in one file of variables."""
+    lines = tuple(_line(edit, flags) for edit in edits if edit.path == path)
+    if path == flags.source.drop_in:
+        yield Directory(path.rpartition("/")[0])
+        lines = ((r"\[Service\]", "[Service]"), *lines)
+    if isinstance(special, Lines):
+        yield replace(special, lines=lines)
+    else:
+        yield Lines(path, lines)
 
 
 def _file(edit: Edit, flags: Flags) -> Step:

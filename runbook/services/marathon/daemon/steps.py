@@ -33,6 +33,7 @@ from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.protection import AsksForCredentials, UrlVariables, url_file, with_digest
+from runbook.services.common.daemon.restart import loses
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.common.daemon.steps import ConfiguredDaemon
@@ -238,21 +239,27 @@ class MarathonService(ConfiguredDaemon):
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         change = super().plan_on(host, pending)
-        if change and starts(change) and host.value(PathStatus(restore_guard.DROP_IN)) is not None:
+        if change is None:
+            return None
+        if starts(change):
+            self._refuse_unfinished_restore(host)
+        if "restart" in change.actions:
+            self._refuse_other_znodes(host, pending)
+        return change
+
+    def _refuse_unfinished_restore(self, host: HostFacts) -> None:
+        if host.value(PathStatus(restore_guard.DROP_IN)) is not None:
             message = f"a restore of Marathon's znodes has not finished: {restore_guard.DROP_IN} blocks its start"
             raise StepFailed(message, restore_guard.HINT)
-        if change and "restart" in change.actions:
-            flags = replace(Flags.read(self.flags, host), host=self.host).after(self._made(pending))
-            for name, url in self.urls:
-                ZnodeFlag(flags, name, url).require_same(changes=True)
-                if (
-                    name in flags.running
-                    and flags.loses(name)
-                    and not same_znode(None, flags.next_value(name) or "", url)
-                ):
-                    message = f"a restart of {PROGRAM} would lose {flags.running[name].masked_option}"
-                    raise StepFailed(message, "apply its chapter first, which writes that flag")
-        return change
+
+    def _refuse_other_znodes(self, host: HostFacts, pending: frozenset[str]) -> None:
+        flags = replace(Flags.read(self.flags, host), host=self.host).after(self._made(pending))
+        for name, url in self.urls:
+            ZnodeFlag(flags, name, url).require_same(changes=True)
+            is_lost = name in flags.running and loses(flags, name)
+            if is_lost and not same_znode(None, flags.next_value(name) or "", url):
+                message = f"a restart of {PROGRAM} would lose {flags.running[name].masked_option}"
+                raise StepFailed(message, "apply its chapter first, which writes that flag")
 
     def _runs_differently(self, host: HostFacts) -> dict[str, tuple[str, str]]:
         stall = {"election": ("stalled since its ZooKeeper session expired", "can be elected")}

@@ -19,7 +19,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import routes
-from runbook.services.common.daemon.desired import seen_from
+from runbook.services.common.daemon.desired import declarable, seen_from
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
@@ -457,7 +457,7 @@ def test_the_leader_of_marathon_reports_declared_flags() -> None:
 def test_what_runs_beyond_the_own_flags_can_be_declared() -> None:
     variables = f"MASTER={URL}\nMESOS_GC_DELAY=2days\nGLOG_v=1\nMESOS_OPTION_PREFIX=x\nMESOS_OFFER_TIMEOUT=$(t)\n"
     host = start(slave({DEFAULTS: variables, "/etc/mesos-slave/?no-quiet": "", "/etc/mesos-slave/port": "5051"}), SLAVE)
-    declared = read(site(), SLAVE, host).declarable(host.facts())
+    declared = declarable(read(site(), SLAVE, host), host.facts())
     assert declared == {"gc_delay": "2days", "GLOG_v": "1", "quiet": "false"}
     assert applied(SLAVE, host, dict(declared)) == {}
 

@@ -31,6 +31,7 @@ from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import RefusedSettings
+from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.common.daemon.start_script import UNKNOWN, Shell
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, directories, flag_source, running_slave_flags
@@ -160,7 +161,7 @@ def test_flags_in_force_from_another_place_cause_no_change(host: ForeignHost, la
     forecast = forecast_host(SITE, NODE, host.facts(), None, {"1-S0": ("web",)})
     assert (forecast.slave_id, forecast.outcome) == ("1-S0", "– unchanged")
     assert forecast.flags is not None
-    assert (written(forecast.flags), forecast.flags.lost()) == (set(), [])
+    assert (written(forecast.flags), lost_settings(forecast.flags)) == (set(), [])
 
 
 def test_a_flag_of_a_foreign_wrapper_is_refused_with_its_place(host: ForeignHost) -> None:
@@ -197,9 +198,9 @@ def test_a_computed_value_is_known_only_from_a_process_of_the_same_wrapper(host:
     with pytest.raises(StepFailed, match=f"without running {WRAPPER}"):
         host.flags().value("work_dir")
     host.start("--work_dir=/data")
-    assert "--work_dir=/data" not in host.flags().lost()
+    assert "--work_dir=/data" not in lost_settings(host.flags())
     host.write(WRAPPER, host.files[WRAPPER].text, LATER)
-    assert "--work_dir=/data" in host.flags().lost()
+    assert "--work_dir=/data" in lost_settings(host.flags())
 
 
 def test_arguments_of_marathons_wrapper_are_not_written_again(host: ForeignHost) -> None:
@@ -349,7 +350,7 @@ def test_no_approval_drops_the_place_of_the_state(host: ForeignHost, flag: str) 
 def test_a_stale_url_or_quorum_is_a_loss() -> None:
     host = write_flags(ModelHost(), "/etc/mesos-master", {"quorum": "1", "zk": "zk://localhost/m"})
     start(host, "mesos-master", ["--quorum=2", "--zk=zk://a/m"])
-    assert Flags.read(flag_source("mesos-master"), host.facts()).lost() == ["--quorum=2", "--zk=zk://a/m"]
+    assert lost_settings(Flags.read(flag_source("mesos-master"), host.facts())) == ["--quorum=2", "--zk=zk://a/m"]
 
 
 @pytest.mark.parametrize(("path", "lost"), [("marathon", []), ("shop", ["--zk=zk://a/shop"])])
@@ -358,7 +359,7 @@ def test_marathon_falls_back_only_on_the_url_of_mesos(host: ForeignHost, path: s
     host.write("/etc/mesos/zk", "zk://a/mesos\n")
     source = marathon.flag_source(SITE)
     host.start("--master", "zk://a/mesos", "--zk", f"zk://a/{path}", name="marathon")
-    assert Flags.read(source, host.facts()).lost() == lost
+    assert lost_settings(Flags.read(source, host.facts())) == lost
 
 
 def test_marathon_is_not_restarted_on_its_fallback_unless_its_file_is_written(host: ForeignHost) -> None:
@@ -383,4 +384,4 @@ def test_a_stopped_slave_with_computed_resources_has_a_forecast(host: ForeignHos
 def test_an_environment_is_shown_nowhere(host: ForeignHost) -> None:
     host.start("--port=1", JAVA_OPTS="-Xmx1g -Dssl.keyStorePassword=effective-9", DSN="effective-9")
     flags = host.flags()
-    assert "effective-9" not in f"{flags.lost()} {flags!r}"
+    assert "effective-9" not in f"{lost_settings(flags)} {flags!r}"

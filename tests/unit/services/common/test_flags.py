@@ -12,6 +12,7 @@ from runbook.remote.engine.change import Change
 from runbook.services.common.daemon.costs import ACTIVATE, DROP
 from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flags import Flags, FlagSource
+from runbook.services.common.daemon.running import running_differences
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
@@ -324,7 +325,7 @@ def test_a_marathon_with_other_flags_than_its_files_differs(source: FlagSource) 
     words = ("--hostname", ADDRESS, "--http_credentials", "secret:1", "--https_port", "8443")
     host = install_marathon(ModelHost(), {"hostname": ADDRESS}, {"LIBPROCESS_IP": ADDRESS})
     start(host, "marathon", words, {"LIBPROCESS_IP": "127.0.0.1"})
-    assert Flags.read(source, host.facts()).differences(frozenset()) == {
+    assert running_differences(Flags.read(source, host.facts()), frozenset()) == {
         "process, --http_credentials": ("--http_credentials=***", "(no file sets it)"),
         "process, --https_port": ("--https_port=8443", "(no file sets it)"),
         "process, LIBPROCESS_IP": ("127.0.0.1", "198.51.100.11 (/etc/default/marathon)"),

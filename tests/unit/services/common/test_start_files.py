@@ -12,6 +12,7 @@ from runbook.services.common.daemon.drift import ForeignFlags
 from runbook.services.common.daemon.flags import ZK_FILE, Flags
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import RefusedSettings
+from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.slave.steps import slave_service
@@ -64,7 +65,7 @@ def test_a_computed_value_is_in_force_while_its_file_is_unchanged() -> None:
     assert host.plan(SERVICE, ZK_FILE).gates == ()
     host.write(ZK_FILE, f"{SITE.mesos_zk}\n", LATER)
     assert host.plan(SERVICE).gates == ()
-    assert Flags.read(SOURCE, host.facts()).lost() == []
+    assert lost_settings(Flags.read(SOURCE, host.facts())) == []
 
 
 def test_a_computed_value_in_a_changed_file_needs_the_gate_already_in_the_plan() -> None:

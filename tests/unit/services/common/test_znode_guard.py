@@ -17,6 +17,7 @@ from runbook.remote.ssh import routes
 from runbook.services.common.daemon import addresses, znodes
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.refusals import RefusedSettings, steps_by_host
+from runbook.services.common.daemon.restart import lost_settings
 from runbook.services.common.daemon.spellings import same_znode
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.daemon import steps as marathon
@@ -304,4 +305,4 @@ def test_other_flags_about_the_address_exclude_nothing(name: str) -> None:
 def test_ip_replaces_a_command_that_only_the_process_has() -> None:
     state = running(MASTER, SITE.mesos_zk, "", "--ip_discovery_command=x")
     assert "ip" in written(MASTER, state)
-    assert Flags.read(SOURCES[MASTER], state.facts()).lost() == ["--ip_discovery_command=x"]
+    assert lost_settings(Flags.read(SOURCES[MASTER], state.facts())) == ["--ip_discovery_command=x"]

@@ -11,7 +11,8 @@ from runbook.errors import StepFailed
 from runbook.facts import FactUnknown
 from runbook.facts.docker import SETTINGS
 from runbook.remote.engine.change import Change
-from runbook.services.docker.settings import DaemonSettings, SettingsInUse
+from runbook.services.docker.restart import with_reported_settings
+from runbook.services.docker.settings import DaemonJson, SettingsInUse
 from runbook.steps.permissions import ClosedToOthers
 from tests.support.models.docker import running_docker, silenced
 from tests.support.models.host import ModelHost
@@ -43,7 +44,7 @@ def state(settings: object, command: str = "/usr/bin/dockerd", **uses: str) -> M
     ],
 )
 def test_waiting_setting_is_named_and_kept(host: ModelHost, waiting: str) -> None:
-    change, restart = host.plan(SettingsInUse()), DaemonSettings.of(host.facts()).activated_by(RESTART)
+    change, restart = host.plan(SettingsInUse()), with_reported_settings(DaemonJson.of(host.facts()), RESTART)
     if not waiting:
         assert (change, restart) == (None, RESTART)
         return
@@ -55,12 +56,12 @@ def test_waiting_setting_is_named_and_kept(host: ModelHost, waiting: str) -> Non
 @pytest.mark.parametrize("host", [state({"storage-driver": "devicemapper"}), state({"graph": "/Data"})])
 def test_restart_onto_another_storage_is_refused(host: ModelHost) -> None:
     with pytest.raises(StepFailed, match="no longer finds its images and containers"):
-        DaemonSettings.of(host.facts()).activated_by(RESTART)
+        with_reported_settings(DaemonJson.of(host.facts()), RESTART)
 
 
 def test_other_settings_are_named_without_their_values() -> None:
     host = state({"log-opts": {"splunk-token": "s3cret"}, "dns": []})
-    restart = DaemonSettings.of(host.facts()).activated_by(RESTART)
+    restart = with_reported_settings(DaemonJson.of(host.facts()), RESTART)
     assert "also sets dns, log-opts" in restart.diff
     assert "s3cret" not in restart.diff
 
@@ -71,7 +72,7 @@ def test_docker_is_not_restarted_onto_an_invalid_file() -> None:
     assert change is not None
     assert "daemon.json line 3 is not valid JSON" in change.summary
     with pytest.raises(StepFailed, match="Docker would not start again"):
-        DaemonSettings.of(host.facts()).activated_by(RESTART)
+        with_reported_settings(DaemonJson.of(host.facts()), RESTART)
 
 
 def test_settings_that_a_hung_docker_does_not_report_are_unknown() -> None:
@@ -79,7 +80,7 @@ def test_settings_that_a_hung_docker_does_not_report_are_unknown() -> None:
     with pytest.raises(FactUnknown, match="did not answer"):
         host.plan(SettingsInUse())
     with pytest.raises(FactUnknown, match="did not answer"):
-        DaemonSettings.of(host.facts()).activated_by(RESTART)
+        with_reported_settings(DaemonJson.of(host.facts()), RESTART)
 
 
 def test_hint_closes_a_directory_to_others(tmp_path: Path) -> None:

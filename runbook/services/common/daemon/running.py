@@ -1,0 +1,124 @@
+"""Compare the process of a master, a slave or Marathon with its files."""
+
+from __future__ import annotations
+
+import re
+
+from runbook.services.common.daemon.flag_source import ConfiguredFlag
+from runbook.services.common.daemon.flags import Flags, is_computed_again
+from runbook.services.common.daemon.foreign import foreign_flags
+from runbook.services.common.daemon.hiding import shown
+from runbook.services.common.daemon.launch import MANAGER, DaemonProcess
+from runbook.services.common.daemon.settings import SettingStates
+
+_SHELL_VARIABLES = frozenset(
+    {"PATH", "HOME", "PWD", "OLDPWD", "SHLVL", "USER", "LOGNAME", "SHELL", "TERM", "LD_LIBRARY_PATH", "_"}
+)
+"""Variables that a file may extend (`PATH=$PATH:…`). They are not compared: their earlier value is unknown."""
+
+
+def settings_in_use(flags: Flags, allowed: frozenset[str]) -> SettingStates:
+    """Return the settings in which the process must agree with its files. `allowed`: the names in the parameters.
+
+    Left out: foreign flags that wait for the next start, and computed values, for which the time of a file decides.
+    """
+    if not flags.running or (flags.uses_script and not flags.is_parsed):
+        return SettingStates(flags.source.role)
+    waiting = {flag.name for flag in waiting_flags(flags, allowed)}
+    in_files = [name for name in flags.upcoming if name not in waiting and _is_compared(flags, name, allowed)]
+    removed = [name for name in flags.running if _was_removed(flags, name)]
+    return SettingStates(
+        flags.source.role,
+        names=[*in_files, *removed],
+        running=flags.running,
+        upcoming=flags.upcoming,
+        same=lambda name, _old, _new: in_force(flags, flags.upcoming[name]) is not False,
+    )
+
+
+def _is_compared(flags: Flags, name: str, allowed: frozenset[str]) -> bool:
+    """Return whether the process must have a setting of its files."""
+    flag = flags.upcoming[name]
+    if not flag.is_known:
+        return False
+    if name not in flags.running and in_force(flags, flag) is not False:
+        return False  # such as a variable that only the start script reads
+    is_packaged = flags.uses_script and flags.source.reads(flag.path)
+    return is_packaged or name in flags.source.own or flag.is_among(allowed)
+
+
+def _was_removed(flags: Flags, name: str) -> bool:
+    """Return whether a setting of the process belongs in its files, and is no longer there."""
+    flag = flags.running[name]
+    if name in flags.upcoming or flags.next_value(name) == flag.value:
+        return False
+    is_packaged = flags.uses_script and (flag.is_flag or name.startswith(("LIBPROCESS_", "GLOG_")))
+    return is_packaged or name in flags.declared
+
+
+def running_differences(flags: Flags, allowed: frozenset[str]) -> dict[str, tuple[str, str]]:
+    """Return the changes of `settings_in_use` as a plan shows them: running and configured value, by label."""
+    differences = {}
+    for change in settings_in_use(flags, allowed).changes():
+        label, running, configured = _describe(flags, change.name)
+        differences[f"process, {label}"] = (running, configured)
+    return differences
+
+
+def _describe(flags: Flags, name: str) -> tuple[str, str, str]:
+    """Return the label of a setting, its running value and its configured one, masked."""
+    old, new = flags.running.get(name), flags.upcoming.get(name)
+    if name == "ULIMIT" and new and flags.launch.process:
+        return "open files", flags.launch.process.open_files, f"{_open_files(new.value)} ({new.origin})"
+    variable = (old or flags.upcoming[name]).variable
+    if variable and (old or not flags.source.flag_of(variable)):
+        running = shown(old.value) if old else "(not set)"
+        configured = f"{shown(new.value)} ({new.path})" if new else "(no file sets it)"
+        return variable, running, configured
+    running = old.masked_option if old else "(not set)"
+    configured = f"{new.masked_option} ({new.origin})" if new else "(no file sets it)"
+    return f"--{name}", running, configured
+
+
+def waiting_flags(flags: Flags, allowed: frozenset[str] = frozenset()) -> list[ConfiguredFlag]:
+    """Return the foreign flags and variables that the next start would activate, unless they are `allowed`."""
+    return [flag for flag in foreign_flags(flags, allowed) if in_force(flags, flag) is False]
+
+
+def in_force(flags: Flags, flag: ConfiguredFlag) -> bool | None:
+    """Return whether the process runs with this value of a flag or variable; None if that cannot be determined."""
+    process = flags.launch.process
+    if process is None or not flags.running or flag.name in _SHELL_VARIABLES:
+        return None
+    if not flag.is_known:
+        return is_computed_again(flags, flag)
+    if flag.name == "ULIMIT":
+        return _has_limit(flags, process, _open_files(flag.value))
+    becomes_flag = flag.is_flag and (flags.source.flag_of(flag.variable) or not flags.uses_script)
+    if not flag.variable or becomes_flag:
+        return flags.running_value(flag.name) == flag.value
+    return _has_variable(flags, process, flag)
+
+
+def _has_limit(flags: Flags, process: DaemonProcess, limit: str) -> bool | None:
+    if not (limit and process.open_files and flags.uses_script):
+        return None
+    return limit == process.open_files
+
+
+def _has_variable(flags: Flags, process: DaemonProcess, flag: ConfiguredFlag) -> bool | None:
+    source = flags.source
+    if flag.variable in process.environment:
+        return source.variable(flag.variable, process.environment[flag.variable], "").value == flag.value
+    # Some start scripts do not export the variables in their files. Then the process has none of them.
+    names = {other.variable for other in flags.assigned if other.path in source.defaults} - _SHELL_VARIABLES
+    is_unexported = flags.uses_script and flag.path in source.defaults and names.isdisjoint(process.environment)
+    if is_unexported or flag.path == MANAGER:
+        return None
+    return not flag.value
+
+
+def _open_files(limits: str) -> str:
+    """Return the soft limit of open files in the arguments of `ulimit`; empty if they set none."""
+    match = re.search(r"(?:^|\s)-S?n\s*(\d+)", limits)
+    return match[1] if match else ""
