@@ -38,6 +38,7 @@ from runbook.views.tables import Table
 
 NO_MARATHON = "no host has the role marathon, so nothing starts the app"
 NO_IMAGE = "the temporary app needs a slave with Docker, and an image under `images` that has sh, date and sleep"
+_START_SLAVE = f"service {SLAVE} start"
 
 
 class DockerHosts(ChapterWithApps):
@@ -85,13 +86,14 @@ class DockerHosts(ChapterWithApps):
     def start(self) -> ApplyResult:
         """5.2: write `docker.settings`, and enable and start Docker's service.
 
-        Raises ApplyFailed, CheckFailed and GateRefused."""
+        Raises ApplyFailed, CheckFailed and GateRefused.
+        """
+        return steps.apply_with_restarts(self.members, self._service_steps, "service docker start")
 
-        def service(host: HostParameters) -> tuple[Step, ...]:
-            package = (steps.install(self.site, host),) if self.mode is Mode.PLAN else ()  # it may be missing yet
-            return *package, *steps.configured_service(self.site, host)
-
-        return steps.apply_with_restarts(self.members, service, "service docker start")
+    def _service_steps(self, host: HostParameters) -> tuple[Step, ...]:
+        if self.mode is Mode.PLAN:  # the package may be missing yet
+            return steps.install(self.site, host), *steps.configured_service(self.site, host)
+        return steps.configured_service(self.site, host)
 
     @section("5.2 engines", "Engines")
     def engines(self) -> Table:
@@ -108,15 +110,24 @@ class DockerHosts(ChapterWithApps):
 
         Raises ApplyFailed, CheckFailed and GateRefused.
         """
-        hosts, name = self.members.managed().having("mesos_slave"), f"service {SLAVE} start"
-        for host, found in hosts.examine(lambda host: daemon_containers(self.site, host, ["mesos_slave"])).items():
-            if isinstance(found, dict) and found:
-                skipped(self.mode, host, name, f"{found['mesos_slave']}; the runbook leaves it as is")
-                hosts = hosts.only(*(other.name for other in hosts if other.name != host))
-        if not hosts:
-            return ApplyResult(name, self.mode, ())
-        if self.mode is not Mode.PLAN:
-            return rolling.roll_out(self.site, hosts)
+        slaves = self._skip_contained(self.members.managed().having("mesos_slave"))
+        if not slaves:
+            return ApplyResult(_START_SLAVE, self.mode, ())
+        if self.mode is Mode.PLAN:
+            return self._plan_with_docker(slaves)
+        return rolling.roll_out(self.site, slaves)
+
+    def _skip_contained(self, slaves: Hosts) -> Hosts:
+        """Report the slaves that run in a container as skipped. Return the others."""
+        answers = slaves.examine(lambda host: daemon_containers(self.site, host, ["mesos_slave"]))
+        for host, containers in answers.items():
+            if isinstance(containers, dict) and containers:
+                skipped(self.mode, host, _START_SLAVE, f"{containers['mesos_slave']}; the runbook leaves it as is")
+                slaves = slaves.only(*(other.name for other in slaves if other.name != host))
+        return slaves
+
+    def _plan_with_docker(self, hosts: Hosts) -> ApplyResult:
+        """Plan the slaves as they will be once 5.1 has installed Docker."""
         foreseen = {
             host: replace(slave, docker=True, restarts=slave.restarts or not slave.docker)
             for host, slave in forecast.forecasts(self.site, hosts).items()
@@ -126,7 +137,7 @@ class DockerHosts(ChapterWithApps):
             lambda host: slave_steps.start_steps(
                 self.site, host, foreseen[host.name], self.mode, destructive=destructive
             ),
-            name=name,
+            name=_START_SLAVE,
         )
 
     # 5.3: images
@@ -263,4 +274,10 @@ class DockerHosts(ChapterWithApps):
         if self._name == self.APP:
             app = partial(app_of, self.site, self.APP)
             return self.check(name, lambda: self._unless_left_out(probe(), app), deadline)
-        return self._prove(name, lambda: probe() if (running := self._run_stand_in()).holds else running, deadline)
+        return self._prove(name, partial(self._probe_stand_in, probe), deadline)
+
+    def _probe_stand_in(self, probe: Callable[[], CheckOutcome]) -> CheckOutcome:
+        running = self._run_stand_in()
+        if not running.holds:
+            return running
+        return probe()

@@ -26,7 +26,7 @@ from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
-from runbook.services.docker.workload import AWAITED, FORGET, Awaited
+from runbook.services.docker.workload import AWAITED, FORGET, Awaited, RunningContainer
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import docker_of
 from runbook.services.marathon.model import MarathonTask
@@ -160,7 +160,10 @@ class DockerSnapshot:
             return CheckOutcome(False, f"{text}: {why}", hint=hint, final=True)
         if not self.tasks.running:
             return CheckOutcome(True, f"Docker on {host.name} answers and runs {plural(len(names), 'container')}")
-        tasks = ask()
+        return self._tasks_replaced(host, ask())
+
+    def _tasks_replaced(self, host: HostParameters, tasks: MarathonTasks) -> CheckOutcome:
+        """Check that Marathon runs as many `tasks` as before, without those that the restart on `host` ended."""
         if tasks.problem:
             return CheckOutcome(False, f"Marathon does not answer: {tasks.problem}")
         if listed := self.tasks.at.get(host.address, frozenset()) & tasks.at.get(host.address, frozenset()):
@@ -189,14 +192,23 @@ def _still_awaited(
     ended = [container for container in awaited.containers if container.app and container.name not in running]
     if not ended and not awaited.incomplete:
         return ""
-    tasks = ask()
+    return _unreplaced(ended, ask(), counts, incomplete=awaited.incomplete)
+
+
+def _unreplaced(
+    ended: Sequence[RunningContainer], tasks: MarathonTasks, counts: Mapping[str, int] | None, *, incomplete: bool
+) -> str:
+    """Describe what Marathon lacks after these tasks have ended. `incomplete`: those of any app may have too."""
     if tasks.problem:
         return f"it is unknown whether its tasks were replaced: Marathon does not answer: {tasks.problem}"
     listed = frozenset[str]().union(*tasks.at.values())
     if stale := sorted(listed.intersection(container.task for container in ended)):
         return f"Marathon has not noticed the end of {', '.join(stale)}"
-    apps = tasks.instances.keys() if awaited.incomplete else tasks.instances.keys() & {own.app for own in ended}
-    return tasks.lacking({app: (tasks.instances if counts is None else counts).get(app, 0) for app in sorted(apps)})
+    apps = set(tasks.instances)
+    if not incomplete:
+        apps &= {container.app for container in ended}
+    expected = tasks.instances if counts is None else counts
+    return tasks.lacking({app: expected.get(app, 0) for app in sorted(apps)})
 
 
 # the containers of an app

@@ -109,20 +109,26 @@ def image_rows(
         yield host.name, "", _problem(problem_of(answer)), "", "", ""
         return
     needed = {familiar(with_tag(image.tag)): image for image in needed_images(site, host).values()}
-    # Docker before 1.13 prints a second line, without the tag, for an image with a digest.
-    tagged = {row.id for row in answer.value if not row.tag.endswith(":<none>")}
-    shown = set()
-    for row in sorted(answer.value, key=lambda row: (row.tag, row.id)):
-        of_digest = row.tag.endswith(":<none>") and row.tag != "<none>:<none>" and row.id in tagged
-        if (row.tag, row.id) not in shown and not of_digest:
-            shown.add((row.tag, row.id))
-            state = _image_state(needed.get(familiar(row.tag)), row.tag, row.id, row.digest)
-            yield host.name, row.tag, state, row.id.removeprefix("sha256:")[:12], row.size, row.created
+    for row in _distinct(answer.value):
+        state = _image_state(needed.get(familiar(row.tag)), row.tag, row.id, row.digest)
+        yield host.name, row.tag, state, row.id.removeprefix("sha256:")[:12], row.size, row.created
     present = {familiar(row.tag) for row in answer.value}
     present |= {name for name in needed for row in answer.value if name.endswith(f"@{row.digest}")}
     for name, image in needed.items():
         if name not in present:
             yield host.name, image.tag, "✗ missing", "", "", ""
+
+
+def _distinct(images: tuple[ListedImage, ...]) -> list[ListedImage]:
+    """Return each tag of each image once, sorted."""
+    # Docker before 1.13 prints a second line, without the tag, for an image with a digest.
+    tagged = {row.id for row in images if not row.tag.endswith(":<none>")}
+    rows: dict[tuple[str, str], ListedImage] = {}
+    for row in images:
+        of_digest = row.tag.endswith(":<none>") and row.tag != "<none>:<none>" and row.id in tagged
+        if not of_digest:
+            rows.setdefault((row.tag, row.id), row)
+    return [rows[key] for key in sorted(rows)]
 
 
 def _image_state(needed: ImageParameters | None, tag: str, image_id: str, digest: str) -> str:

@@ -313,17 +313,27 @@ class ListFlag(FactStep):
         present = host.value(FileText(self.path))
         if present is None or present.kind != "directory":
             return self._file.plan_on(host, pending)
+        return self._plan_directory(self._entries_on(host))
+
+    def _entries_on(self, host: HostFacts) -> dict[str, bytes]:
+        """Return the content of each file that the start script takes for an entry, by name."""
         entries = [file for file in host.need(FileTree(self.path)) if file.path == f"{self.path}/{file.name}"]
         files = [file for file in entries if file.kind == "file" and file.size and not file.name.startswith(".")]
-        current = {file.name: file.data for file in files}
-        diff, actions, desired = "", [], self._entries
+        return {file.name: file.data for file in files}
+
+    def _plan_directory(self, current: Mapping[str, bytes]) -> Change | None:
+        desired = self._entries
+        diff = ""
+        actions = []
         for name in sorted(current.keys() | desired.keys()):
             before = current[name].decode("utf-8", "replace").strip() if name in current else None
             after = desired.get(name)
             if None not in (before, after) and same_value("attributes", f"{name}:{before}", f"{name}:{after}"):
                 continue
-            diff += "" if before is None else f"-{self.path}/{name}: {before}\n"
-            diff += "" if after is None else f"+{self.path}/{name}: {after}\n"
+            if before is not None:
+                diff += f"-{self.path}/{name}: {before}\n"
+            if after is not None:
+                diff += f"+{self.path}/{name}: {after}\n"
             actions.append(f"{sha256(current[name]) if name in current else 'absent'} {name}")
         return Change(f"edit the directory {self.path}", diff, actions=tuple(actions)) if actions else None
 

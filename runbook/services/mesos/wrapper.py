@@ -86,7 +86,12 @@ class MesosWrapper(FlagSource):
         return Edit(name, value, f"{self.directory}/{name}", text=value or "")
 
     def as_variable(self, name: str, value: str | None, path: str, like: str = "") -> Edit:
-        variable = name if is_variable(name) else like if like in self.variables else self.prefix + name.upper()
+        if is_variable(name):
+            variable = name
+        elif like in self.variables:
+            variable = like
+        else:
+            variable = self.prefix + name.upper()
         return Edit(name, value, path, variable, value or "")
 
     def is_shared(self, path: str) -> bool:

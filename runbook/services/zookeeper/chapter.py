@@ -10,11 +10,10 @@ from IPython.display import display
 from runbook.causes import Area
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
-from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.facts import HostFacts, Unknown
 from runbook.facts.logs import LogEnd
-from runbook.findings import Finding, Findings
+from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.engine.step import Step
 from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
@@ -22,16 +21,14 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.refusals import RefusedSettings
-from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
-from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.connection import connection_steps
-from runbook.services.zookeeper.files import MemberFiles
+from runbook.services.zookeeper.foreign import foreign_findings
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.member import newest_log
+from runbook.services.zookeeper.rolling import EnsembleStart
 from runbook.services.zookeeper.running import (
     RunningMember,
     ensemble_of,
@@ -40,9 +37,7 @@ from runbook.services.zookeeper.running import (
     refuse_split,
     running_members,
 )
-from runbook.services.zookeeper.steps import identity, service, settings, with_unit
-from runbook.services.zookeeper.writing import DeclaredKeys
-from runbook.site import HostParameters
+from runbook.services.zookeeper.steps import identity, settings
 from runbook.views.tables import Table
 
 _LINES = 5
@@ -113,39 +108,13 @@ class ZooKeeper(Chapter):
 
         Nothing is changed, because their purpose is unknown. In verify mode they are drift: raises DriftFound.
         """
-        findings = Findings("ZooKeeper: foreign settings", tuple(self._foreign()))
+        members = self._members.managed()
+        foreign = foreign_findings(self.site, members, running_members(self.site, members))
+        findings = Findings("ZooKeeper: foreign settings", tuple(foreign))
         if findings and self.mode is Mode.VERIFY:
             hint = "accept them in zookeeper.allowed_settings, or undo them"
             raise DriftFound(str(findings), hint, result=findings)
         return findings
-
-    def _foreign(self) -> list[Finding]:
-        findings, hosts = [], {host.name: host for host in self.site.hosts}
-        for host, member in running_members(self.site, self._members.managed()).items():
-            allowed = (*self.site.zookeeper.allowed_settings, *self.site.declared(hosts[host], "zookeeper"))
-            if member.problem:
-                findings.append(_unread(host, member.problem))
-            for key, value in foreign_settings(member.config, allowed, server_lines(self.site)).items():
-                hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart {KEEP_QUORUM}"
-                evidence = f"{zoo_cfg_path(self.site.on(host))}: {mask(f'{key}={value}')}"
-                findings.append(Finding(host, "foreign setting", evidence, hint))
-            for key, value in foreign_properties(member.command, allowed).items():
-                hint = (
-                    f"accept it: zookeeper.allowed_settings: [{key}]; or remove it from zookeeper-env.sh or java.env, "
-                    f"and restart {KEEP_QUORUM}"
-                )
-                name = key if key.startswith("jute.") else f"zookeeper.{key}"
-                evidence = f"process {member.pid} runs with {mask(f'{name}={value}')}"
-                findings.append(Finding(host, "foreign Java property", evidence, hint))
-        for host, of_files in self._members.managed().examine(self._foreign_files).items():
-            if not isinstance(of_files, Unknown):
-                findings += of_files
-            elif isinstance(of_files.error, FactUnknown) and _unread(host, str(of_files)) not in findings:
-                findings.append(_unread(host, str(of_files)))
-        return findings
-
-    def _foreign_files(self, host: HostFacts) -> list[Finding]:
-        return list(MemberFiles.read(self.site, host).findings(host.name, self.site.zookeeper.allowed_settings))
 
     def _running_members(self) -> dict[str, RunningMember]:
         """Return the process and the zoo.cfg of each host that answers."""
@@ -159,36 +128,18 @@ class ZooKeeper(Chapter):
         Raises ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
         """
         running = self._running_members()
-        unused = dict(running)
-
-        def steps(host: HostParameters) -> list[Step]:
-            # a plan also shows the restarts that its changes to myid and zoo.cfg will need
-            planned = (*identity(self.site, host), *settings(self.site, host)) if self.mode is Mode.PLAN else ()
-            member = unused.pop(host.name, None)
-            if member is None and host.name in running:  # its turn has come
-                member = running_members(self.site, self._members.only(host.name)).get(host.name)
-            if member is not None and member.problem:  # its process could not be compared with its files
-                return [RefusedSettings("zookeeper", member.problem, "repair that on the host, then run this again")]
-            site = self.site.on(host)
-            declared = DeclaredKeys(site, self.site.declared(host, "zookeeper"))
-            if self.mode is Mode.APPLY and member is not None and declared.changed(member.config):
-                planned = settings(self.site, host)
-            differences = member.settings(self.site, host) if member else None
-            return [*planned, *with_unit(site, service(site, differences, hosts=self._members))]
-
         if self.mode is Mode.PLAN:
             self._show_data_left_out(running)
         if self.mode is Mode.APPLY:
             self.store("marathon", lambda: _summary(before_restart(self.site)))
-        earlier, self._restarted = self._restarted, True  # a call that fails may have restarted members
+        return self._start_in_turn(EnsembleStart(self.site, self.mode, self._members, running))
+
+    def _start_in_turn(self, start: EnsembleStart) -> ApplyResult:
+        """Start the members, and note for `marathon_works` whether one may have been restarted."""
+        earlier = self._restarted
+        self._restarted = True  # a call that fails may have restarted members
         try:
-            result = self._members.rolling(
-                steps,
-                until=self._is_back,
-                order=lambda hosts: ensemble_of(self.site, running).order(hosts),
-                name="zkServer.sh",
-                works=self._serves,
-            )
+            result = start.roll_out()
         except FreshFactsNeeded:  # it comes before any change
             self._restarted = earlier
             raise
@@ -205,23 +156,6 @@ class ZooKeeper(Chapter):
         outcomes = (data_first.waits_for_none(ensemble, host, selected) for host in stopped)
         if refusals := [outcome for outcome in outcomes if not outcome.holds]:
             display(self.check(data_first.CLAIM, lambda: refusals[0], required=True))
-
-    def _serves(self, host: HostParameters) -> CheckOutcome:
-        return ensemble_of(self.site, self._running_members()).is_back(host.name)
-
-    def _is_back(self, host: HostParameters) -> CheckOutcome:
-        running = self._running_members()
-        ensemble = ensemble_of(self.site, running)
-        if ensemble[host.name].has_process is False and not ensemble[host.name].runs:
-            text = f"ZooKeeper on {host.name} exited after it was started"
-            return CheckOutcome(False, text, hint="run the diagnosis (section 1.3)", final=True)
-        outcome, declared = ensemble.is_back(host.name), self.site.declared(host, "zookeeper")
-        shown = running[host.name].settings(self.site, host) if declared and host.name in running else None
-        for key, (value, desired) in shown.differences.items() if shown and outcome.holds else ():
-            if key in declared:
-                text = f"ZooKeeper on {host.name} reports {key}={value}, expected {desired}"
-                return CheckOutcome(False, text, hint="correct the value in `settings`", final=True)
-        return outcome
 
     @section("1.2 state", "State of the members")
     def state(self) -> Table:
@@ -299,10 +233,6 @@ def _summary(marathon: CheckOutcome) -> dict[str, object]:
     """Summarize Marathon's state before a restart, for use by the check after the restart."""
     problem = "" if marathon.holds else marathon.text
     return {"problem": problem, "ran": marathon.applies and marathon.evaluated, "absent": not marathon.applies}
-
-
-def _unread(host: str, problem: str) -> Finding:
-    return Finding(host, "could not determine the foreign settings", problem, "repair that on the host")
 
 
 def _newest_log(host: HostFacts, directory: str, lines: int) -> tuple[str, str, str]:

@@ -491,10 +491,7 @@ def read_alike(site: Site) -> CheckOutcome:
     ensemble, port = Ensemble.ask(site), site.zookeeper.client_port
     modes = {"standalone"} if len(ensemble.members) == 1 else {"leader", "follower", "observer"}
     if any(member.mode not in modes for member in ensemble.members):
-        standalone = [member.host for member in ensemble.members if member.mode == "standalone"]
-        outcome = ensemble.complete()
-        text = f"{', '.join(standalone)}: standalone" if standalone else outcome.text
-        return replace(outcome, holds=False, text=text, hint=_DIAGNOSE)
+        return _not_joined(ensemble)
     paths = list(dict.fromkeys(("/", "/zookeeper", site.mesos.zk_path, site.marathon.zk_path)))
     stats = {}
     with ExitStack() as sessions:
@@ -511,6 +508,14 @@ def read_alike(site: Site) -> CheckOutcome:
     )
     text = f"{', '.join(different)} differ between members" if different else f"{len(paths)} znodes are the same"
     return CheckOutcome(not different, f"{text} (read only)", table, _DIAGNOSE)
+
+
+def _not_joined(ensemble: Ensemble) -> CheckOutcome:
+    """Return the failure of a check that needs every member to be part of the ensemble."""
+    standalone = [member.host for member in ensemble.members if member.mode == "standalone"]
+    outcome = ensemble.complete()
+    text = f"{', '.join(standalone)}: standalone" if standalone else outcome.text
+    return replace(outcome, holds=False, text=text, hint=_DIAGNOSE)
 
 
 def _describe_stat(stat: ZnodeStat | None) -> str:

@@ -66,26 +66,19 @@ class MemberGuard:
 
         `pending` holds the files that are written before the start.
         """
-        site, running = self.site.on(host), self._running()
+        site = self.site.on(host)
+        running = self._running()
         member = self._members.get(host)
         if member is None:
             return CheckOutcome(False, f"{host} does not have the role zookeeper", final=True)
         if host not in running:
             return CheckOutcome(False, f"{host}: could not read myid and zoo.cfg", hint="check that SSH reaches it")
-        shown, missing = running[host], []
+        shown = running[host]
         if shown.problem:
             return CheckOutcome(False, f"{host}: {shown.problem}", hint="repair that on the host")
         if len(self._members) == 1 and shown.config.values and not shown.config.servers and self._ran_alone(member):
             return CheckOutcome(True, "it runs alone, as it was found")
-        needs_id = len(self._members) > 1 or f"file {myid_path(site)}" not in found_on(site, host)
-        if needs_id and myid_path(site) not in pending and shown.myid != str(member.myid):
-            missing.append(f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}")
-        differences = member_differences(
-            shown.config.servers, server_lines(site), site.zookeeper.client_port, shown.config.machine
-        )
-        if zoo_cfg_path(site) not in pending and differences:
-            missing.append(f"{zoo_cfg_path(site)} differs from the parameters in {', '.join(differences)}")
-        if missing:
+        if missing := self._missing_files(member, shown, pending):
             return CheckOutcome(False, "; ".join(missing), hint="apply sections 2.2.1 and 2.2.2 first", final=True)
         try:
             refuse_partial_list(site, running)
@@ -93,6 +86,20 @@ class MemberGuard:
         except StepFailed as error:
             return CheckOutcome(False, error.message, hint=error.hint, final=True)
         return CheckOutcome(True, f"it is server.{member.myid}, and its list cannot split the ensemble")
+
+    def _missing_files(self, member: HostParameters, shown: RunningMember, pending: frozenset[str]) -> list[str]:
+        """Describe what myid and zoo.cfg will lack at the start."""
+        site = self.site.on(member.name)
+        missing = []
+        needs_id = len(self._members) > 1 or f"file {myid_path(site)}" not in found_on(site, member.name)
+        if needs_id and myid_path(site) not in pending and shown.myid != str(member.myid):
+            missing.append(f"{myid_path(site)} is {shown.myid or 'missing'}, expected {member.myid}")
+        differences = member_differences(
+            shown.config.servers, server_lines(site), site.zookeeper.client_port, shown.config.machine
+        )
+        if zoo_cfg_path(site) not in pending and differences:
+            missing.append(f"{zoo_cfg_path(site)} differs from the parameters in {', '.join(differences)}")
+        return missing
 
     def _ran_alone(self, member: HostParameters) -> bool:
         return f"zoo.cfg: server.{member.myid}" in found_on(self.site, member.name)

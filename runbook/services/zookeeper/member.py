@@ -129,11 +129,7 @@ _CRONTAB, _CRONTABS = FileText("/etc/crontab"), (FileTree("/etc/cron.d"), FileTr
 def boot_starters(host: HostFacts) -> Iterator[str]:
     """Yield the files that start ZooKeeper at boot: enabled units and init scripts, rc.local, and crontabs."""
     host.load([_UNITS, _INIT_SCRIPTS, _RC_LOCAL, _CRONTAB, *_CRONTABS])
-    for unit in host.value(_UNITS) or ():
-        if unit.kind != "file" or not fnmatchcase(unit.path, f"{_UNITS.path}/*.wants/*.service"):
-            continue
-        if unit.name in ("zookeeper.service", "zookeeper-server.service") or _has_line(unit, START_COMMAND):
-            yield unit.path
+    yield from _enabled_units(host)
     yield from (file.path for file in entries(host, _INIT_SCRIPTS.path, "S*zookeeper*") if _is_executable(file))
     for file in host.existing([_RC_LOCAL]):
         if _is_executable(file) and _has_line(file, START_COMMAND):
@@ -142,6 +138,14 @@ def boot_starters(host: HostFacts) -> Iterator[str]:
     for file in tables:
         if not file.name.startswith(".") and _has_line(file, f"@reboot{START_COMMAND}"):
             yield file.path
+
+
+def _enabled_units(host: HostFacts) -> Iterator[str]:
+    for unit in host.value(_UNITS) or ():
+        if unit.kind != "file" or not fnmatchcase(unit.path, f"{_UNITS.path}/*.wants/*.service"):
+            continue
+        if unit.name in ("zookeeper.service", "zookeeper-server.service") or _has_line(unit, START_COMMAND):
+            yield unit.path
 
 
 def _is_executable(file: HostFile) -> bool:

@@ -117,7 +117,8 @@ def _likely_interface(host: HostParameters, machine: MachineReport) -> str | Non
 
 def _resolved_elsewhere(host: HostParameters) -> Iterator[str]:
     """Yield the addresses of a host's name: on its neighbours if it is reached through SSH, then on this machine."""
-    for neighbour in routes.neighbours(host) if routes.is_tunnelled(host) else ():
+    neighbours = routes.neighbours(host) if routes.is_tunnelled(host) else ()
+    for neighbour in neighbours:
         if machine := machine_of(neighbour, host.address):
             yield from (ip for ip in machine.resolve(host.address) if not is_relative(ip))
     if not Login.of(host).is_direct:

@@ -195,23 +195,28 @@ def _without_daemon(site: Site, host: HostFacts, role: Role) -> DaemonContainer 
     """Find a container by its name or image. One that runs goes first: its entry point may yet start the daemon."""
     if not may_have_containers(host):
         return None
-    listed = host.value(AllContainers()) or ()
-    image = _image_pattern(role)
-    similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
-    others = {container.name for container in running_daemons(host, [role])}
-    containers = [
-        DaemonContainer(role, details.name, details)
-        for details in host.existing(InspectedContainer(row.id) for row in similar)
-        if details.is_reachable and SANDBOX not in details.environment and details.name not in others
-    ]
+    containers = _similar_containers(host, role)
     candidates = [container for container in containers if container.is_stopped or _serves(site, host, container)]
     if candidates:
         chosen, *rivals = sorted(candidates, key=lambda container: container.is_stopped)
         return replace(chosen, rivals=tuple(rival.name for rival in rivals))
     for file, command in _docker_commands(host):
-        if re.search(image, command) and file.path != _RC_LOCAL.path:
+        if re.search(_image_pattern(role), command) and file.path != _RC_LOCAL.path:
             return DaemonContainer(role, f"of {file.name}")
     return None
+
+
+def _similar_containers(host: HostFacts, role: Role) -> list[DaemonContainer]:
+    """Return the containers with the name or image of a daemon that are no tasks, and in which it does not run."""
+    listed = host.value(AllContainers()) or ()
+    image = _image_pattern(role)
+    similar = [row for row in listed if re.search(image, f" {row.image}") or re.fullmatch(_IMAGES[role], row.name)]
+    others = {container.name for container in running_daemons(host, [role])}
+    return [
+        DaemonContainer(role, details.name, details)
+        for details in host.existing(InspectedContainer(row.id) for row in similar)
+        if details.is_reachable and SANDBOX not in details.environment and details.name not in others
+    ]
 
 
 def _image_pattern(role: Role) -> str:

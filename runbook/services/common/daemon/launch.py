@@ -196,13 +196,22 @@ class LaunchQuery:
         host.load(self.needed_facts)
         search = ProcessSearch(host, self.unit, self.names, self.word)
         running = search.process(pid)
-        if self.names and (running is None or running.in_container or (not pid and search.is_wrapper(running))):
+        if self.names and _may_be_contained(search, running, pid):
             for contained in contained_processes(host, self.names, self.word):
                 if pid in (0, contained.process.pid):
                     return self._in_container(contained)
-        owner = search.owner(running) if running else ""
+        if running is None:
+            return self._of_unit(host, self.unit, None, texts)
+        owner = search.owner(running)
+        launch = self._of_unit(host, owner or self.unit, running, texts)
+        started = started_at(host, running)
+        newer = frozenset(path for path, moment in launch.changed.items() if moment > started)
+        return replace(
+            launch, process=_daemon_process(running, owner), unchanged=bool(owner) and not newer, newer=newer
+        )
 
-        unit = owner or self.unit
+    def _of_unit(self, host: HostFacts, unit: str, running: ProcessDetails | None, texts: Mapping[str, str]) -> Launch:
+        """Read the files of a unit and its next start. Those that the `running` process names are read too."""
         fragment, drop_ins = _unit_files(host, unit)
         drop_ins = [path for path in drop_ins if path != self.without]
         paths = (*fragment, *drop_ins)
@@ -216,23 +225,22 @@ class LaunchQuery:
         settings = unit_file.service_settings(paths, files) if fragment else _transient(host, unit)
         start = self._next_start(host, settings, Shell(files, absent), running)
         manager = hidden_variables(host.need(ManagerEnvironment()))
-        if running is None:
-            return Launch(self.unit, "", None, start, files, False, changed, absent, manager, paths)
-        arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
-        process = DaemonProcess(running.pid, running.user, arguments, environment, owner, running.open_files)
-        started = started_at(host, running)
-        newer = frozenset(path for path, moment in changed.items() if moment > started)
-        unchanged = bool(owner) and not newer
-        return Launch(self.unit, "", process, start, files, unchanged, changed, absent, manager, paths, newer)
+        return Launch(
+            self.unit, next_start=start, files=files, changed=changed, absent=absent, manager=manager, unit_files=paths
+        )
 
     def _in_container(self, contained: ContainedProcess) -> Launch:
         """Describe a daemon in a container. Its next start is that of the container, so it equals the process."""
-        running, name = contained.process, contained.container.name
-        arguments, environment = tuple(hidden_arguments(running.arguments)), hidden_variables(running.environment)
-        mounts, place = contained.container.mounts, f"container {name}"
-        process = DaemonProcess(running.pid, running.user, arguments, environment, "", running.open_files, name, mounts)
-        process = replace(process, published=contained.container.published_ports)
-        start = NextStart(running.user, arguments, environment, dict.fromkeys(environment, place), place)
+        container = contained.container
+        process = replace(
+            _daemon_process(contained.process, unit=""),
+            container=container.name,
+            mounts=container.mounts,
+            published=container.published_ports,
+        )
+        place = f"container {container.name}"
+        places = dict.fromkeys(process.environment, place)
+        start = NextStart(process.user, process.arguments, process.environment, places, place)
         return Launch(self.unit, process=process, next_start=start)
 
     def _next_start(
@@ -273,23 +281,50 @@ class LaunchQuery:
             if re.fullmatch(self.programs, program):
                 break
             if name in ("env", "nohup"):
-                while arguments and re.match(r"\w+=", arguments[0]):
-                    variable, value = arguments.pop(0).split("=", 1)
-                    shell.export({variable: value}, place)
-                command = arguments
+                command = _export_leading(arguments, place, shell)
             elif name in _PREFIXES:
                 command = list(dropwhile(lambda word: not (word.startswith("/") or self.recognises(word)), arguments))
-            elif _SHELL.fullmatch(program) and len(arguments) > 1 and arguments[0] in ("-c", "-ec"):
-                command = shell.command_of(arguments[1], place, arguments[3:])
-            elif _SHELL.fullmatch(program) and arguments and re.fullmatch(self.programs, arguments[0]):
-                command = arguments
-            elif _SHELL.fullmatch(program) and arguments and arguments[0] in shell.files:
-                command, place = shell.command_of(shell.files[arguments[0]], arguments[0], arguments[1:]), arguments[0]
+            elif _SHELL.fullmatch(program) and (inner := self._run_by_shell(arguments, place, shell)):
+                command, place = inner
             elif _SHEBANG.match(shell.files.get(program, "")):
-                command, place = shell.command_of(shell.files[program], program, arguments), program
+                place = program
+                command = shell.command_of(shell.files[program], place, arguments)
             elif program in shell.files or _SHELL.fullmatch(program) or name in ("su", "runuser", "sudo"):
                 command = [UNKNOWN]
         return command or [UNKNOWN], place
+
+    def _run_by_shell(self, arguments: list[str], place: str, shell: Shell) -> tuple[list[str], str] | None:
+        """Return the command that a shell with these arguments runs, and its file; None if that is unknown."""
+        match arguments:
+            case ["-c" | "-ec", text, *rest]:
+                return shell.command_of(text, place, rest[1:]), place  # the first of the rest is $0
+            case [script, *_] if re.fullmatch(self.programs, script):
+                return arguments, place
+            case [script, *rest] if script in shell.files:
+                return shell.command_of(shell.files[script], script, rest), script
+        return None
+
+
+def _may_be_contained(search: ProcessSearch, running: ProcessDetails | None, pid: int) -> bool:
+    """Return whether the daemon may run in a container. `pid`: its process, if the caller has named it."""
+    if running is None or running.in_container:
+        return True
+    return not pid and search.is_wrapper(running)
+
+
+def _daemon_process(running: ProcessDetails, unit: str) -> DaemonProcess:
+    arguments = tuple(hidden_arguments(running.arguments))
+    environment = hidden_variables(running.environment)
+    return DaemonProcess(running.pid, running.user, arguments, environment, unit, running.open_files)
+
+
+def _export_leading(arguments: Sequence[str], place: str, shell: Shell) -> list[str]:
+    """Export the assignments with which the arguments of `env` begin. Return the command after them."""
+    command = list(arguments)
+    while command and re.match(r"\w+=", command[0]):
+        variable, value = command.pop(0).split("=", 1)
+        shell.export({variable: value}, place)
+    return command
 
 
 def _unit_paths(unit: str) -> list[str]:

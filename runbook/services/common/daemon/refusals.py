@@ -98,17 +98,10 @@ def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple
     """Return the message and the hint if the declared settings cannot be put in force on a host."""
     flags = daemons[host.name]
     try:
-        new = {
-            name: setting
-            for name, setting in flags.declared.items()
-            if setting and not is_variable(name) and flags.running_value(name) != setting.value
-        }
+        new = _new_flags(flags)
         known = flags.source.switches(host, flags.launch) if new else {}
-        for name, setting in new.items():
-            if known is not None:
-                _require_flag(name, setting, known, flags.source.unit)
-                if not known[name] and (cause := flags.source.objection(host, flags.launch, name, setting.value)):
-                    return f"{setting.origin}: {flags.source.unit} would not start: {cause}", "correct the value"
+        if known is not None:
+            _require_accepted(new, known, flags, host)
         edits = edits_for(flags.declared, flags)
         if not flags.running and flags.source.role != "mesos_slave":
             _require_identity_of_others(edits, flags, daemons)
@@ -117,6 +110,26 @@ def _refusal_of_declared(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple
     except StepFailed as error:
         return error.message, error.hint
     return None
+
+
+def _new_flags(flags: Flags) -> dict[str, Setting]:
+    """Return the declared flags with which the daemon does not run yet."""
+    return {
+        name: setting
+        for name, setting in flags.declared.items()
+        if setting and not is_variable(name) and flags.running_value(name) != setting.value
+    }
+
+
+def _require_accepted(new: Mapping[str, Setting], known: Mapping[str, bool], flags: Flags, host: HostFacts) -> None:
+    """Raise StepFailed unless the installed program has each flag, and can load its value."""
+    source = flags.source
+    for name, setting in new.items():
+        _require_flag(name, setting, known, source.unit)
+        if known[name]:  # a switch has no value
+            continue
+        if cause := source.objection(host, flags.launch, name, setting.value):
+            raise StepFailed(f"{setting.origin}: {source.unit} would not start: {cause}", "correct the value")
 
 
 def _require_identity_of_others(edits: Sequence[Edit], flags: Flags, daemons: Mapping[str, Flags]) -> None:

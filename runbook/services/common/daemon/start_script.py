@@ -9,8 +9,9 @@ Source: POSIX, 'Shell Command Language'.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 UNKNOWN = "‹unknown›"
 """Stands for the part of a word that cannot be determined."""
@@ -63,7 +64,9 @@ class Shell:
 
     def command_of(self, text: str, place: str, arguments: Sequence[str] = ()) -> list[str]:
         """Read a script as a new process would, and return its command."""
-        self.variables, self.command, self._arguments = self.environment, [UNKNOWN], arguments
+        self.variables = self.environment
+        self.command = [UNKNOWN]
+        self._arguments = arguments
         self._exports_all = self._replaced = False
         self._read(text, place, True, 0)
         return self.command
@@ -79,26 +82,24 @@ class Shell:
         blocks: list[bool | None] = []  # whether each open block is entered; None if that is unknown
         succeeded: bool | None = None
         for operator, words in _commands(text):
-            while words and (words[0] in ("if", "then", "else", "elif", "do") or words[0].endswith("()")):
-                keyword = words.pop(0)
-                if keyword == "if":
-                    blocks.append(True)
-                elif keyword == "then" and blocks:
-                    blocks[-1] = blocks[-1] and succeeded
-                elif keyword in ("else", "elif") and blocks:
-                    blocks[-1] = None if keyword == "elif" else _negated(blocks[-1])
+            while words and _is_keyword(words[0]):
+                blocks = _after_keyword(words.pop(0), blocks, succeeded)
             if not words or self._replaced or operator == "|":
                 continue
-            if words[0] in ("for", "while", "until", "case") or "{" in words or words[0].endswith("(){"):
+            if _opens_block(words):
                 blocks.append(None)
-                self._forget(words[1:2] if words[0] == "for" else (), place)
+                if words[0] == "for":
+                    self._forget(words[1:2], place)
             elif words[0] in ("fi", "done", "esac", "}"):
                 del blocks[-1:]
             else:
-                conditions = [*blocks, {"&&": succeeded, "||": _negated(succeeded)}.get(operator, True)]
-                if False not in conditions:
-                    self._execute(words, place, certain and None not in conditions, depth)
-                    succeeded = None if None in conditions else self._test(words)
+                is_reached = _is_reached(blocks, operator, succeeded)
+                if is_reached:
+                    self._execute(words, place, certain, depth)
+                    succeeded = self._test(words)
+                elif is_reached is None:
+                    self._execute(words, place, certain=False, depth=depth)
+                    succeeded = None
 
     def _test(self, words: Sequence[str]) -> bool | None:
         """Return the result of a test for a file; None for any other command."""
@@ -111,49 +112,79 @@ class Shell:
     def _execute(self, words: list[str], place: str, certain: bool, depth: int) -> None:
         if words[0].endswith(")") and "(" not in words[0][1:]:  # a pattern of `case`
             words = words[1:]
+        self._assign_defaults(words, place, certain)
+        assignments = list(takewhile(_ASSIGNMENT.fullmatch, words))
+        command = words[len(assignments) :]
+        match command:
+            case [] | ["export" | "readonly" | "declare" | "local", *_]:
+                exports = command[:1] == ["export"] or "-x" in words
+                for word in words:
+                    self._assign(word, place, certain, exports=exports)
+            case ["." | "source", file, *_]:
+                self._include(self._value(file), certain, depth)
+            case ["read", *names]:
+                self._forget(filter(str.isidentifier, names), place)
+            case ["unset", *names]:
+                self._unset(names, place, certain)
+            case ["set", *options]:
+                self._set(options)
+            case ["shift"] if certain:
+                self._arguments = self._arguments[1:]
+            case ["shift", *_]:
+                self._arguments = [UNKNOWN]
+            case ["eval", *_]:
+                self._forget_all()
+                self.command = [UNKNOWN]
+            case _:
+                self._run(command, assignments, place, certain, depth)
+
+    def _assign_defaults(self, words: Sequence[str], place: str, certain: bool) -> None:
+        """Make the assignments of each `${NAME:=default}` in a command."""
         for variable, default in re.findall(r"\$\{(\w+):?=([^}]*)\}", " ".join(words)):
             self._assign(f"{variable}=${{{variable}:-{default}}}", place, certain, exports=False)
-        name = next((word for word in words if not _ASSIGNMENT.fullmatch(word)), "")
-        if name in ("", "export", "readonly", "declare", "local"):
-            for word in words:
-                self._assign(word, place, certain, exports=name == "export" or "-x" in words)
-            return
-        prefix, arguments = words[: words.index(name)], words[words.index(name) + 1 :]
-        if name in (".", "source") and arguments:
-            path = self._value(arguments[0])
-            if path not in self.files and path not in self.absent:
-                self._forget_all()
-            self.source(path, certain, depth)
-        elif name == "read" or (name == "unset" and not certain):
-            self._forget([word for word in arguments if word.isidentifier()], place)
-        elif name == "set" and "--" in arguments:
-            self._arguments = [UNKNOWN] * 9
-        elif name == "set":
-            for sign in re.findall(r"(?:^| )([-+])(?:o allexport|[a-z]*a)", " ".join(arguments)):
-                self._exports_all = sign == "-"
-        elif name == "unset":
-            for variable in arguments:
-                self.variables.pop(variable, None)
-        elif name == "shift":
-            self._arguments = self._arguments[1:] if certain and not arguments else [UNKNOWN]
-        elif name == "eval":
-            self._forget_all()
-            self.command = [UNKNOWN]
-        elif name not in _NO_DAEMONS and (name != "exec" or arguments):
-            command = arguments if name == "exec" else [name, *arguments]
-            self.command = [part for word in command for part in self._fields(word)] if certain else [UNKNOWN]
-            self._replaced = name == "exec"
-            is_passed_on = name == "exec" or not depth  # in a sourced file, `A=1 b` sets A only for b
-            for word in prefix:
-                self._assign(word, place, certain and is_passed_on, exports=True)
 
-    def _forget(self, names: Sequence[str], place: str) -> None:
+    def _include(self, path: str, certain: bool, depth: int) -> None:
+        if path not in self.files and path not in self.absent:
+            self._forget_all()
+        self.source(path, certain, depth)
+
+    def _unset(self, names: Sequence[str], place: str, certain: bool) -> None:
+        if not certain:
+            self._forget(filter(str.isidentifier, names), place)
+            return
+        for name in names:
+            self.variables.pop(name, None)
+
+    def _set(self, options: Sequence[str]) -> None:
+        if "--" in options:
+            self._arguments = [UNKNOWN] * 9
+            return
+        for sign in re.findall(r"(?:^| )([-+])(?:o allexport|[a-z]*a)", " ".join(options)):
+            self._exports_all = sign == "-"
+
+    def _run(self, command: list[str], assignments: Sequence[str], place: str, certain: bool, depth: int) -> None:
+        """Note a command that may be the daemon, with the `assignments` that precede it."""
+        if command[0] in _NO_DAEMONS or command == ["exec"]:
+            return
+        self._replaced = command[0] == "exec"
+        if self._replaced:
+            command = command[1:]
+        if certain:
+            self.command = [part for word in command for part in self._fields(word)]
+        else:
+            self.command = [UNKNOWN]
+        is_passed_on = self._replaced or not depth  # in a sourced file, `A=1 b` sets A only for b
+        for word in assignments:
+            self._assign(word, place, certain and is_passed_on, exports=True)
+
+    def _forget(self, names: Iterable[str], place: str) -> None:
         for name in names:
             self._assign(f"{name}=", place, certain=False, exports=False)
 
     def _forget_all(self) -> None:
         """Note that code which was not read may have set any variable."""
-        self.complete, self.variables = False, dict.fromkeys(self.variables, UNKNOWN)
+        self.complete = False
+        self.variables = dict.fromkeys(self.variables, UNKNOWN)
 
     def _assign(self, word: str, place: str, certain: bool, *, exports: bool) -> None:
         name = word = re.sub(r"""^(["'])(\w+=)""", r"\2\1", word)
@@ -196,6 +227,45 @@ class Shell:
             unset = "" if self.complete and name not in ("0", "HOSTNAME", "HOME", "USER", "PWD", "PATH") else UNKNOWN
             return known.get(name, unset) or self._value(match[2] or "")
         return UNKNOWN
+
+
+def _is_keyword(word: str) -> bool:
+    """Return whether a word precedes a command without being part of it. So does the name of a new function."""
+    return word in ("if", "then", "else", "elif", "do") or word.endswith("()")
+
+
+def _after_keyword(keyword: str, blocks: list[bool | None], succeeded: bool | None) -> list[bool | None]:
+    """Return whether each open block is entered after a keyword. `succeeded`: the result of the last command."""
+    if keyword == "if":
+        return [*blocks, True]
+    if not blocks:
+        return blocks
+    *outer, is_entered = blocks
+    if keyword == "then":
+        return [*outer, is_entered and succeeded]
+    if keyword == "else":
+        return [*outer, _negated(is_entered)]
+    if keyword == "elif":
+        return [*outer, None]
+    return blocks
+
+
+def _opens_block(words: Sequence[str]) -> bool:
+    return words[0] in ("for", "while", "until", "case") or "{" in words or words[0].endswith("(){")
+
+
+def _is_reached(blocks: Sequence[bool | None], operator: str, succeeded: bool | None) -> bool | None:
+    """Return whether the command after `operator` runs; None if that is unknown."""
+    conditions = list(blocks)
+    if operator == "&&":
+        conditions.append(succeeded)
+    elif operator == "||":
+        conditions.append(_negated(succeeded))
+    if False in conditions:
+        return False
+    if None in conditions:
+        return None
+    return True
 
 
 def _negated(condition: bool | None) -> bool | None:

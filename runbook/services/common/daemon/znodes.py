@@ -158,21 +158,35 @@ def _znode_flags(site: Site, daemons: Mapping[str, Flags]) -> Iterator[ZnodeFlag
 def _judged(site: Site, flags: Sequence[ZnodeFlag], *, moves: bool = False) -> StepFailed | None:
     for parameter in (MESOS, MARATHON):
         group = [flag for flag in flags if flag.parameter == parameter]
-        elsewhere = [flag for flag in group if flag.is_elsewhere]
-        if running := [flag for flag in elsewhere if flag.runs]:
-            return _refusal(running)
-        if any(flag.runs and not flag.is_unknown for flag in group):
-            continue  # the cluster runs on the desired znode, so a file with another one is drift
-        if parameter == MARATHON and (behind := [flag for flag in elsewhere if _has_state(site, flag)]):
-            return _refusal(behind)
-        is_moved = parameter == MESOS and (moves or bool(elsewhere))
-        if is_moved and (unknown := [flag.daemon for flag in group if flag.is_unknown]):
-            return StepFailed(
-                f"{parameter} names another znode than the hosts' files, "
-                f"and it is unknown whether {first(unknown, _NAMED)} still runs on the former one",
-                f"make every host answer, and stop these daemons ({_GUIDE})",
-            )
+        if refusal := _refusal_of_znode(site, parameter, group, moves=moves):
+            return refusal
     return None
+
+
+def _refusal_of_znode(site: Site, parameter: str, flags: Sequence[ZnodeFlag], *, moves: bool) -> StepFailed | None:
+    """Judge the flags that must name the znode of one parameter."""
+    elsewhere = [flag for flag in flags if flag.is_elsewhere]
+    if running := [flag for flag in elsewhere if flag.runs]:
+        return _refusal(running)
+    if any(flag.runs and not flag.is_unknown for flag in flags):
+        return None  # the cluster runs on the desired znode, so a file with another one is drift
+    if parameter == MARATHON:
+        behind = [flag for flag in elsewhere if _has_state(site, flag)]
+        return _refusal(behind) if behind else None
+    if moves or elsewhere:
+        return _refusal_of_unknown(parameter, flags)
+    return None
+
+
+def _refusal_of_unknown(parameter: str, flags: Sequence[ZnodeFlag]) -> StepFailed | None:
+    unknown = [flag.daemon for flag in flags if flag.is_unknown]
+    if not unknown:
+        return None
+    return StepFailed(
+        f"{parameter} names another znode than the hosts' files, "
+        f"and it is unknown whether {first(unknown, _NAMED)} still runs on the former one",
+        f"make every host answer, and stop these daemons ({_GUIDE})",
+    )
 
 
 def _has_state(site: Site, flag: ZnodeFlag) -> bool:

@@ -22,8 +22,10 @@ def blocked(host: HostFacts, port: int, container_port: int, packet: Packet | No
     command admit anything.
     """
     table = host.value(FilterRules())
+    if not table:
+        return None
     rules = []
-    for rule in table.rules if table else ():
+    for rule in table.rules:
         own = port if rule.chain in ("INPUT", "OUTPUT") else container_port
         options = set(pairwise(rule.words))
         if rule.target in ("DROP", "REJECT") and options & {("--dport", str(own)), ("--ctorigdstport", str(port))}:

@@ -8,13 +8,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from runbook.causes import Kind, KnownCause
-from runbook.facts.files import PathStatus
+from runbook.facts.files import HostFile, PathStatus
 from runbook.facts.system import Clock
 from runbook.facts.users import DeniedPaths, reader_name
 from runbook.findings import Finding, Severity
 from runbook.services.common.rules.log_causes import CANNOT_WRITE
 from runbook.services.zookeeper.member import is_directory
 from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.report import MemberReport
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon, member_rule
 from runbook.services.zookeeper.rules.log_causes import NO_ACCESS, NO_DATA_DIRECTORY
 
@@ -51,12 +52,7 @@ def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(NO_DATA_DIRECTORY, f"{report.data} does not exist")
         return
     directories = host.existing(map(PathStatus, dict.fromkeys([report.data, *report.stores])))
-    files = host.existing(PathStatus(f"{report.stores[0]}/{file.name}") for file in report.files)
-    written = tuple(item.path for item in directories if item.path != report.data or len(directories) == 1)
-    user = "" if member.user == reader_name(host) else member.user
-    denied = host.need(DeniedPaths(user, written, tuple(file.path for file in files)))
-    # ZooKeeper may just have purged a file, which then counts as denied.
-    culprits = [item for item in (*directories, *files) if item.path in denied]
+    culprits = _denied(member, directories)
     owners = sorted({file.owner for file in (*report.files, *report.txn_files)})
     if foreign := [item for item in culprits if item.owner != member.user or not item.mode & 0o200]:
         item, paths = foreign[0], shlex.join(item.path for item in directories)
@@ -71,15 +67,22 @@ def directory(member: ZooKeeperDaemon) -> Iterator[Finding]:
         yield member.finding(SEVERAL_OWNERS, evidence, user=member.user, stores=report.stores)
 
 
+def _denied(member: ZooKeeperDaemon, directories: Sequence[HostFile]) -> list[HostFile]:
+    """Return the directories that the member's user cannot write, and the data files that it cannot read."""
+    report, host = member.report, member.host
+    files = host.existing(PathStatus(f"{report.stores[0]}/{file.name}") for file in report.files)
+    written = tuple(item.path for item in directories if item.path != report.data or len(directories) == 1)
+    user = "" if member.user == reader_name(host) else member.user
+    denied = host.need(DeniedPaths(user, written, tuple(file.path for file in files)))
+    # ZooKeeper may just have purged a file, which then counts as denied.
+    return [item for item in (*directories, *files) if item.path in denied]
+
+
 @member_rule("data files", DAMAGED)
 def data_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
     """Find damaged files by their first and last bytes, or by the log of a member that has ended."""
     report = member.report
-    # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
-    snapshots = [file for file in report.files if file.name.startswith("snapshot.")]
-    damaged = [damage for file in report.files if file not in snapshots and (damage := file.damage())]
-    if snapshots and all(file.damage() for file in snapshots):
-        damaged += [str(file.damage()) for file in snapshots]
+    damaged = _damage_in_data_dir(report)
     damaged_txns = [damage for file in report.txn_files if (damage := file.damage())]
     if damaged or damaged_txns:
         places = ((damaged, report.stores[0]), (damaged_txns, report.stores[-1]))
@@ -92,6 +95,15 @@ def data_files(member: ZooKeeperDaemon) -> Iterator[Finding]:
             hint = "If 3.4 was replaced before it had written a snapshot, start once with snapshot.trust.empty=true"
             finding = replace(finding, hint=f"{finding.hint}. {hint}")
         yield finding
+
+
+def _damage_in_data_dir(report: MemberReport) -> list[str]:
+    # A damaged snapshot matters only if none is intact: ZooKeeper uses the newest intact one, and the logs after it.
+    snapshots = [file for file in report.files if file.name.startswith("snapshot.")]
+    damaged = [damage for file in report.files if file not in snapshots and (damage := file.damage())]
+    if snapshots and all(file.damage() for file in snapshots):
+        damaged += [str(file.damage()) for file in snapshots]
+    return damaged
 
 
 def _damaged(member: ZooKeeperDaemon, evidence: str, stores: Sequence[str]) -> Finding:

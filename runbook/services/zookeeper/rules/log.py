@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from runbook.causes import Area, ClusterReading, KnownCause, host_rule, logged
@@ -52,9 +52,14 @@ def log(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     revealed = dict(logged(complaints, causes))
     if cause := next((cause for cause in causes if cause in revealed), None):
         yield _revealed(member, cause, f"log: {revealed[cause]}")
-    elif member.process is None and (misplaced := list(_misplaced(member))):
+    elif member.process is None:
+        yield from _why_ended(member, complaints)
+
+
+def _why_ended(member: ZooKeeperDaemon, complaints: Sequence[str]) -> Iterator[Finding]:
+    if misplaced := list(_misplaced(member)):
         yield from misplaced
-    elif member.process is None and (member.is_restarting or not member.was_killed):
+    elif member.is_restarting or not member.was_killed:
         yield ending(member, complaints, _log_command(member))
 
 

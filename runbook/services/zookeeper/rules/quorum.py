@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from runbook._util.wording import plural
 from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
 from runbook.facts import HostFacts
 from runbook.findings import Finding
 from runbook.services.common.rules import network
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.questions import ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 
@@ -69,17 +70,25 @@ def quorum(cluster: ClusterReading) -> Iterator[Finding]:
     for member in lone:
         yield STANDALONE.finding(member.host, "it reports the mode standalone")
     if not has_quorum:
-        running = [voter.host for voter in asked.voters if voter.runs and voter not in lone]
-        needed = f"a quorum needs {asked.majority} of {plural(len(asked.voters), 'voter')}"
-        evidence = f"answering: {', '.join(running) or 'none'}; {needed}"
-        yield NO_QUORUM.finding("", evidence, involves=[member.host for member in asked.members])
+        yield _no_quorum(asked, lone)
         return
     for member in silent:
         yield NOT_SERVING.finding(member.host, member.problem, logs=cluster.site.on(member.host).zookeeper.log_dir)
+    yield from _leadership(asked, all_serve=not silent and not lone)
+
+
+def _no_quorum(asked: Ensemble, lone: Sequence[EnsembleMember]) -> Finding:
+    running = [voter.host for voter in asked.voters if voter.runs and voter not in lone]
+    needed = f"a quorum needs {asked.majority} of {plural(len(asked.voters), 'voter')}"
+    evidence = f"answering: {', '.join(running) or 'none'}; {needed}"
+    return NO_QUORUM.finding("", evidence, involves=[member.host for member in asked.members])
+
+
+def _leadership(asked: Ensemble, *, all_serve: bool) -> Iterator[Finding]:
     if len(asked.leaders) > 1:
         names = [member.host for member in asked.leaders]
         yield SEVERAL_LEADERS.finding("", f"{' and '.join(names)} lead", involves=names)
-    elif asked.leaders and not silent and not lone and not (led := asked.led()).holds:
+    elif asked.leaders and all_serve and not (led := asked.led()).holds:
         yield OUT_OF_SYNC.finding(asked.leaders[0].host, led.text, involves=[member.host for member in asked.members])
 
 

@@ -1,0 +1,56 @@
+"""The settings and files of the members that neither a parameter nor ZooKeeper's defaults explain."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+
+from runbook.facts import FactUnknown, HostFacts, Unknown
+from runbook.findings import Finding
+from runbook.remote.hosts import Hosts
+from runbook.secrets import mask
+from runbook.services.common.precautions import KEEP_QUORUM
+from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
+from runbook.services.zookeeper.files import MemberFiles
+from runbook.services.zookeeper.running import RunningMember
+from runbook.site import Site
+
+
+def foreign_findings(site: Site, members: Hosts, running: Mapping[str, RunningMember]) -> list[Finding]:
+    """Return the foreign keys and Java properties of the `running` members, then the changes of their other files."""
+    hosts = {host.name: host for host in site.hosts}
+    findings: list[Finding] = []
+    for host, member in running.items():
+        allowed = (*site.zookeeper.allowed_settings, *site.declared(hosts[host], "zookeeper"))
+        findings += _of_settings(site, host, member, allowed)
+    for host, answer in members.examine(partial(_of_files, site)).items():
+        if not isinstance(answer, Unknown):
+            findings += answer
+        elif isinstance(answer.error, FactUnknown) and _unread(host, str(answer)) not in findings:
+            findings.append(_unread(host, str(answer)))
+    return findings
+
+
+def _of_settings(site: Site, host: str, member: RunningMember, allowed: Sequence[str]) -> Iterator[Finding]:
+    if member.problem:
+        yield _unread(host, member.problem)
+    for key, value in foreign_settings(member.config, allowed, server_lines(site)).items():
+        hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart {KEEP_QUORUM}"
+        evidence = f"{zoo_cfg_path(site.on(host))}: {mask(f'{key}={value}')}"
+        yield Finding(host, "foreign setting", evidence, hint)
+    for key, value in foreign_properties(member.command, allowed).items():
+        hint = (
+            f"accept it: zookeeper.allowed_settings: [{key}]; or remove it from zookeeper-env.sh or java.env, "
+            f"and restart {KEEP_QUORUM}"
+        )
+        name = key if key.startswith("jute.") else f"zookeeper.{key}"
+        evidence = f"process {member.pid} runs with {mask(f'{name}={value}')}"
+        yield Finding(host, "foreign Java property", evidence, hint)
+
+
+def _of_files(site: Site, host: HostFacts) -> list[Finding]:
+    return list(MemberFiles.read(site, host).findings(host.name, site.zookeeper.allowed_settings))
+
+
+def _unread(host: str, problem: str) -> Finding:
+    return Finding(host, "could not determine the foreign settings", problem, "repair that on the host")
