@@ -1,1 +1,12 @@
-"""Docker on the hosts of a site (document 5)."""
+"""Docker on the hosts of a site: its package, its daemon and its images (document 5).
+
+Begin with `chapter.DockerHosts`, then read `steps`: the desired state of a host.
+
+A setting takes the way that `services.common.daemon` describes:
+
+- read: `settings` (daemon.json); compare: `running` (`docker info`); write: `writing`
+- restart: `steps.DockerService`, with `restart` (what it activates and loses) and `workload` (the containers it ends)
+- check: `checks.DockerSnapshot`; roll back: `steps.DockerUnit`
+
+`upgrade` judges another package. `client` and `tables` show engines, containers and images; `rules` explain failures.
+"""

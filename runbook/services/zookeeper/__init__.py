@@ -1,7 +1,16 @@
-"""ZooKeeper: the ensemble that elects the leaders of Mesos and Marathon. Each module is for one subject.
+"""ZooKeeper: the ensemble that elects the leaders of Mesos and Marathon.
 
-- `chapter`: the chapter that a notebook opens; `steps`: the desired state of a member; `config`: zoo.cfg
-- `install`: Apache's archive; `daemon`, `process`, `boot`: its start; `files`, `admin_server`: its other settings
+Begin with `chapter.ZooKeeper`, then read `steps`: the desired state of a member.
+
+A setting takes the way that `services.common.daemon` describes:
+
+- read: `config` (zoo.cfg), `settings` (the keys of each version), `member`; compare: `running`; write: `writing`
+- restart: `daemon.ManagedMember`, with `restart` (what it activates and loses) and `guard` (quorum and data)
+- check: `rolling.EnsembleStart`; roll back: `daemon.ManagedMember`
+
+Beside that way:
+
+- `install`: Apache's archive; `process`, `boot`: its start; `files`, `admin_server`, `foreign`: its other settings
 - `client`: four-letter words; `checks`: what must be true of the ensemble; `marathon`: Marathon after a restart
 - `rules`: why a member does not start or serve, from its `report` and its answers to the `questions`
 
