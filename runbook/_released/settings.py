@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from operator import attrgetter
 from typing import Any
 
 from runbook.facts.docker import SETTINGS
@@ -38,3 +39,9 @@ class ReleasedDaemonSettings(DaemonJson):
             args = (SettingStates("docker", list(waiting), running, upcoming), *args)
             fields.pop("in_use", None)  # `dataclasses.replace` passes both
         super().__init__(*args, **fields)
+
+    def __eq__(self, other: object) -> bool:
+        compared = attrgetter("waiting", "unreported", "invalid", "silence")
+        return isinstance(other, DaemonJson) and compared(self) == compared(other)
+
+    __hash__ = None  # type: ignore[assignment]

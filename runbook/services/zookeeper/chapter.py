@@ -108,8 +108,7 @@ class ZooKeeper(Chapter):
 
         Nothing is changed, because their purpose is unknown. In verify mode they are drift: raises DriftFound.
         """
-        members = self._members.managed()
-        foreign = foreign_findings(self.site, members, running_members(self.site, members))
+        foreign = foreign_findings(self.site, self._members.managed())
         findings = Findings("ZooKeeper: foreign settings", tuple(foreign))
         if findings and self.mode is Mode.VERIFY:
             hint = "accept them in zookeeper.allowed_settings, or undo them"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 from runbook.facts import FactUnknown, HostFacts, Unknown
@@ -12,15 +12,15 @@ from runbook.secrets import mask
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.files import MemberFiles
-from runbook.services.zookeeper.running import RunningMember
+from runbook.services.zookeeper.running import RunningMember, running_members
 from runbook.site import Site
 
 
-def foreign_findings(site: Site, members: Hosts, running: Mapping[str, RunningMember]) -> list[Finding]:
-    """Return the foreign keys and Java properties of the `running` members, then the changes of their other files."""
+def foreign_findings(site: Site, members: Hosts) -> list[Finding]:
+    """Return the foreign keys and Java properties of the members, then the changes of their other files."""
     hosts = {host.name: host for host in site.hosts}
     findings: list[Finding] = []
-    for host, member in running.items():
+    for host, member in running_members(site, members).items():
         allowed = (*site.zookeeper.allowed_settings, *site.declared(hosts[host], "zookeeper"))
         findings += _of_settings(site, host, member, allowed)
     for host, answer in members.examine(partial(_of_files, site)).items():

@@ -49,6 +49,7 @@ from runbook.services.versions.review import VersionSurvey, review
 from runbook.services.zookeeper import checks as zookeeper_checks
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.foreign import foreign_findings
 from runbook.site import Site
 from runbook.site.arguments import validated
 from runbook.site.mysql_definition import TEMPLATE
@@ -155,8 +156,8 @@ def versions(site: Site) -> object:
 def foreign_settings(site: Site) -> object:
     chapter, member = ZooKeeper(site, Mode.PLAN), MagicMock(config=ZooCfg("forceSync=no\n"), command="", problem="")
     no_files = patch.object(Hosts, "examine", return_value={})
-    with no_files, patch("runbook.services.zookeeper.chapter.running_members", return_value={"node1": member}):
-        return chapter._foreign()
+    with no_files, patch("runbook.services.zookeeper.foreign.running_members", return_value={"node1": member}):
+        return foreign_findings(site, chapter.hosts("zookeeper"))
 
 
 @of_site

@@ -6,7 +6,6 @@ import io
 import subprocess
 import tarfile
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
@@ -23,9 +22,10 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.ssh.shell import Piece
 from runbook.services.zookeeper import boot
 from runbook.services.zookeeper.boot import MemberUnit
-from runbook.services.zookeeper.chapter import ZooKeeper, _newest_log
+from runbook.services.zookeeper.chapter import _newest_log
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, foreign_settings
 from runbook.services.zookeeper.files import MemberFiles, note_files, started_with
+from runbook.services.zookeeper.foreign import foreign_findings
 from runbook.services.zookeeper.install import Installation, installation
 from runbook.services.zookeeper.member import HostMember, boot_starters
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
@@ -364,10 +364,8 @@ def test_foreign_settings_and_logs_show_no_secrets(monkeypatch: pytest.MonkeyPat
     on_models(monkeypatch, lambda name: host)
     member = RunningMember.read(site(), host.facts())
     with Hosts.of(site()) as hosts:
-        chapter = Mock(site=site(), _members=hosts, _running_members=lambda: {"node1": member})
-        chapter._foreign_files = lambda host: []
         shown = (
-            repr(ZooKeeper._foreign(chapter))
+            repr(foreign_findings(site(), hosts))
             + repr(member)
             + repr(_newest_log(host.facts(), site().zookeeper.log_dir, 5))
         )
