@@ -70,10 +70,6 @@ _BEFORE_THE_CATALOGUE = {
 }
 """The modules of 0.3.0 that the catalogue of causes has replaced."""
 
-def _function(module: str, name: str) -> str:
-    """Return the entry of a method that is a function now, with the instance as its first argument."""
-    return f"{module}.{name} by {module}:{name}"
-
 
 NAMES: dict[str, dict[str, str]] = {
     **_BEFORE_THE_CATALOGUE,
@@ -201,18 +197,18 @@ MEMBERS: dict[str, dict[str, str]] = {
     "EndLeftoverTasks": {"leftovers": "leftovers_on by .mesos:leftovers"},
     "Hosts": {"read_ahead": "examine by .steps:read_ahead"},
     "Finding": {"remedy": "hint"},
-    "DaemonJson": {"activated_by": _function(f"{_DOCKER}.restart", "with_reported_settings")},
-    "DockerRestart": {"upgrade_notes": _function(f"{_DOCKER}.upgrade", "upgrade_notes")},
+    "DaemonJson": {"activated_by": f"{_DOCKER}.restart.with_reported_settings by .settings:activated_by"},
+    "DockerRestart": {"upgrade_notes": f"{_DOCKER}.upgrade.upgrade_notes by .settings:upgrade_notes"},
     "Flags": {
         "changes": "states(edits).changes by .settings:changes",
-        "declarable": _function(f"{_DAEMON}.desired", "declarable"),
-        "differences": _function(f"{_DAEMON}.running", "running_differences"),
+        "declarable": f"{_DAEMON}.desired.declarable by .settings:declarable",
+        "differences": f"{_DAEMON}.running.running_differences by .settings:differences",
         "foreign": f"{_DAEMON}.foreign.foreign_flags by .settings:foreign",
         "holds_state": "source.holds_state by .settings:holds_state",
-        "in_force": _function(f"{_DAEMON}.running", "in_force"),
-        "loses": _function(f"{_DAEMON}.restart", "loses"),
-        "lost": _function(f"{_DAEMON}.restart", "lost_settings"),
-        "waiting": _function(f"{_DAEMON}.running", "waiting_flags"),
+        "in_force": f"{_DAEMON}.running.in_force by .settings:in_force",
+        "loses": f"{_DAEMON}.restart.loses by .settings:loses",
+        "lost": f"{_DAEMON}.restart.lost_settings by .settings:lost",
+        "waiting": f"{_DAEMON}.running.waiting_flags by .settings:waiting",
     },
     "Manifest": {"size": "len(raw) by .registry:manifest_size"},
     "Problem": {"remedy": "hint"},
