@@ -76,20 +76,31 @@ def selected(backups: Sequence[Backup], keep: KeepParameters) -> dict[str, list[
 def _of_site(backups: Sequence[Backup], keep: KeepParameters) -> dict[str, list[str]]:
     routine = [backup for backup in backups if backup.manifest.is_routine]
     reasons = selected_times(_times(routine), keep)
-    further: dict[str, dict[str, list[str]]] = {}
-    for part, copies in _series(routine):
-        for name, rules in selected_times(_times(copies), keep).items():
-            if name not in reasons:
-                further.setdefault(name, {}).setdefault(part, rules)
-    for name, parts in further.items():
-        rules = list(dict.fromkeys(rule for own in parts.values() for rule in own))
-        reasons[name] = [f"{rule} (for {', '.join(part for part in parts if rule in parts[part])})" for rule in rules]
+    for name, part_reasons in _selected_for_parts(routine, keep).items():
+        reasons.setdefault(name, part_reasons)
     # What a restore has overwritten is in no other backup. So it takes no period, and stays as long as its neighbours.
     kept = [backup.manifest.started for backup in routine if backup.id in reasons]
     for backup in backups:
         if backup.manifest.before_restore and any(time <= backup.manifest.started for time in kept):
             reasons[backup.id] = ["undoes a restore"]
     return reasons
+
+
+def _selected_for_parts(routine: Sequence[Backup], keep: KeepParameters) -> dict[str, list[str]]:
+    """Apply the rules to the copies of each part. Return reasons such as `daily (for mysql)`, by backup."""
+    selecting: dict[str, dict[str, list[str]]] = {}
+    for part, copies in _series(routine):
+        for name, rules in selected_times(_times(copies), keep).items():
+            selecting.setdefault(name, {}).setdefault(part, rules)
+    return {name: _describe_rules(rules_by_part) for name, rules_by_part in selecting.items()}
+
+
+def _describe_rules(rules_by_part: Mapping[str, Sequence[str]]) -> list[str]:
+    parts_by_rule: dict[str, list[str]] = {}
+    for part, rules in rules_by_part.items():
+        for rule in rules:
+            parts_by_rule.setdefault(rule, []).append(part)
+    return [f"{rule} (for {', '.join(parts)})" for rule, parts in parts_by_rule.items()]
 
 
 def _series(backups: Sequence[Backup]) -> Iterator[tuple[str, list[Backup]]]:

@@ -15,7 +15,7 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
-from runbook.errors import ApplyFailed, BackupError, HostUnreachable
+from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError
 from runbook.events import Note
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, members
 from runbook.operations.backup.identity import HostIdentity
@@ -179,10 +179,7 @@ class ConfigurationPart(RestorablePart):
         try:
             current = self._current(host)
         except ARCHIVE_ERRORS as error:
-            is_dead = isinstance(error, HostUnreachable)
-            action = "bring the host back or replace it" if is_dead else "repair that, or move the file away"
-            reason = f"{error.message}; {action}, then restore with --hosts {host.name}"
-            return ConfigurationPlan((Difference(host.name, _item(host.name), "cannot be read", obstacle=reason),))
+            return ConfigurationPlan((_unreadable(host, error),))
         myid = saved.get(PurePosixPath(_myid(self.site.on(host))))
         identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
         known = known_paths(self.site.on(host))
@@ -195,27 +192,27 @@ class ConfigurationPart(RestorablePart):
                 objection: str | None = "not a path of this site's configuration"
             elif wanted.kind not in ("file", "directory"):
                 objection = f"it was a {wanted.kind}"
-            elif (objection := identity.objection(path, wanted.content)) and path.name == "zoo.cfg" and present:
-                wanted = replace(wanted, content=identity.merged_zoo_cfg(wanted.content, present.content))
-                objection = None
-                notes.append(f"{path} keeps its members and addresses")
+            else:
+                objection = identity.objection(path, wanted.content)
+                if objection and path.name == "zoo.cfg" and present:
+                    wanted = replace(wanted, content=identity.merged_zoo_cfg(wanted.content, present.content))
+                    objection = None
+                    notes.append(f"{path} keeps its members and addresses")
             if objection:
                 notes.append(f"{path} is left alone: {objection}")
             elif obstacle := _obstacle(path, wanted, current):
                 differences.append(Difference(host.name, str(path), "differs", obstacle=obstacle))
-            elif wanted != present and host.read_only:
-                notes.append(
-                    Note.warning(
-                        f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
-                    )
-                )
-            elif wanted != present:
+            elif wanted == present:  # zoo.cfg differed only in what it keeps
+                continue
+            elif host.read_only:
+                text = f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
+                notes.append(Note.warning(text))
+            else:
                 steps.append(_step(path, wanted, present))
                 differences.append(_difference(host, path, wanted, present))
         if _containers_entry(host) in backup.manifest.entries:
             notes.append("containers of daemons are left alone; `runbook backup extract` writes their definitions")
-        added = (path for path in sorted(current.keys() - saved) if _is_below(path, known))
-        if kept := [str(path) for path in added if current[path].kind != "directory"]:
+        if kept := _added_files(saved, current, known):
             notes.append(f"files that are not in the backup are kept: {first(kept, 20)}")
         return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: steps})
 
@@ -330,7 +327,27 @@ def _difference(
         before = present.content if present else None
         is_secret = _is_secret(path, wanted, present)
         content = "(secret content)\n" if is_secret else unified_diff(str(path), before, wanted.content)
-    summary = "create" if present is None else "replace content" if content else f"set {', '.join(attributes)}"
+    if present is None:
+        summary = "create"
+    elif content:
+        summary = "replace content"
+    else:
+        summary = f"set {', '.join(attributes)}"
     diff = content + before_after(attributes)
     # The step that writes the file records the change. With `waits`, this row only confirms it, and is not counted.
     return Difference(host.name, str(path), summary, diff, overwrites=present is not None, waits=True)
+
+
+def _unreadable(host: HostParameters, error: RunbookError) -> Difference:
+    is_dead = isinstance(error, HostUnreachable)
+    action = "bring the host back or replace it" if is_dead else "repair that, or move the file away"
+    reason = f"{error.message}; {action}, then restore with --hosts {host.name}"
+    return Difference(host.name, _item(host.name), "cannot be read", obstacle=reason)
+
+
+def _added_files(
+    saved: Mapping[PurePosixPath, ArchivedFile], current: Mapping[PurePosixPath, ArchivedFile], known: Sequence[str]
+) -> list[str]:
+    """Return the files below the `known` paths that the backup does not have."""
+    added = (path for path in sorted(current.keys() - saved) if _is_below(path, known))
+    return [str(path) for path in added if current[path].kind != "directory"]

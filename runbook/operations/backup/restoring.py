@@ -101,41 +101,29 @@ class Restore(Operation):
             databases=arguments.databases,
             tables=arguments.tables,
         )
-        named = self._selection.named
-        if never := sorted(named - RESTORABLE.keys()):
-            hint = "get the parameters with `runbook backup extract`; a rollout installs the software"
-            refuse("only", f"a restore does not write {', '.join(never)}", hint)
-        if both := sorted(named.intersection(arguments.without)):
-            refuse("without", f"{', '.join(both)} is both named and left out", "remove one of the two")
-        if {"znodes", "apps"} <= named:
-            refuse("only", "the znodes need a Marathon that is stopped, the apps one that runs", "restore one of them")
-        if bare := [name for name in arguments.tables if "." not in name]:
-            refuse("tables", f"{bare[0]} names no database", "write DATABASE.TABLE, or use --databases")
+        self._refuse_wrong_selection()
         if arguments.into:
             self._refuse_wrong_into()
         self._narrowing = ""
         self._heading: list[str] = []
         if arguments.before and BACKUP not in self.choices.fixed:
             self._narrowing = self._explain_before()
-        wanted = named or {name for name, kind in RESTORABLE.items() if not kind.on_request} - set(arguments.without)
-        present = {kind.name for kind in applicable(self.site, self._selection)}
+
+        named = self._selection.named
+        by_default = {name for name, kind in RESTORABLE.items() if not kind.on_request} - set(arguments.without)
+        of_site = {kind.name for kind in applicable(self.site, self._selection)}
+        wanted = named or by_default
+        expected = named or (by_default & of_site)
         self._save_to = Path(arguments.save_to or arguments.directory).expanduser()
-        self._backup = backup = self._find(sorted(named or wanted & present))
+        self._backup = backup = self._find(sorted(expected))
         if arguments.backup == "last":
             self._refuse_doubtful_last(wanted)
-        if failed := sorted(wanted & backup.manifest.failures.keys()):
-            hint = f"use another backup, or restore the rest: --without {','.join(failed)}"
-            refuse("backup", f"{backup.id} is partial: saving {', '.join(failed)} failed", hint)
-        self._kinds = [kind for name, kind in RESTORABLE.items() if name in wanted & backup.manifest.parts.keys()]
-        self._absent = sorted((named or wanted & present) - backup.manifest.parts.keys())
-        if not self._kinds or (named and self._absent):
-            hint = f"it has {', '.join(backup.manifest.parts) or 'no part'}"
-            refuse("backup", f"{backup.id} has no {', '.join(self._absent) or 'part to restore'}", hint)
-        # Data directories belong to apps, which the site need not name.
-        if lacking := [kind.name for kind in self._kinds if kind.name not in {*present, "data"}]:
-            hint = "add it to the parameters and roll it out, or leave it out with --without"
-            message = f"the backup contains {', '.join(lacking)}, but site {self.site.name} has no such service"
-            refuse("without", message, hint)
+        self._refuse_failed_parts(wanted)
+        self._kinds = [kind for name, kind in RESTORABLE.items() if name in wanted and name in backup.manifest.parts]
+        self._absent = sorted(expected - backup.manifest.parts.keys())
+        self._refuse_absent_parts()
+        self._refuse_parts_without_service(of_site)
+
         self._checked: list[RestorablePart] | BackupError | None = None
         self._ages = ages(datetime.now(UTC) - backup.manifest.started)
         if backup.manifest.is_future:
@@ -158,6 +146,36 @@ class Restore(Operation):
                 raise
             problems = (replace(item, message=f"{item.message} ({self._narrowing})") for item in error.problems)
             raise ParameterError(problems) from error
+
+    def _refuse_wrong_selection(self) -> None:
+        named = self._selection.named
+        if never := sorted(named - RESTORABLE.keys()):
+            hint = "get the parameters with `runbook backup extract`; a rollout installs the software"
+            refuse("only", f"a restore does not write {', '.join(never)}", hint)
+        if both := sorted(named.intersection(self.arguments.without)):
+            refuse("without", f"{', '.join(both)} is both named and left out", "remove one of the two")
+        if {"znodes", "apps"} <= named:
+            refuse("only", "the znodes need a Marathon that is stopped, the apps one that runs", "restore one of them")
+        if bare := [name for name in self.arguments.tables if "." not in name]:
+            refuse("tables", f"{bare[0]} names no database", "write DATABASE.TABLE, or use --databases")
+
+    def _refuse_failed_parts(self, wanted: Set[str]) -> None:
+        if failed := sorted(wanted & self._backup.manifest.failures.keys()):
+            hint = f"use another backup, or restore the rest: --without {','.join(failed)}"
+            refuse("backup", f"{self._backup.id} is partial: saving {', '.join(failed)} failed", hint)
+
+    def _refuse_absent_parts(self) -> None:
+        lacks_named_part = bool(self._selection.named and self._absent)
+        if lacks_named_part or not self._kinds:
+            hint = f"it has {', '.join(self._backup.manifest.parts) or 'no part'}"
+            refuse("backup", f"{self._backup.id} has no {', '.join(self._absent) or 'part to restore'}", hint)
+
+    def _refuse_parts_without_service(self, of_site: Set[str]) -> None:
+        # Data directories belong to apps, which the site need not name.
+        if lacking := [kind.name for kind in self._kinds if kind.name not in {*of_site, "data"}]:
+            hint = "add it to the parameters and roll it out, or leave it out with --without"
+            message = f"the backup contains {', '.join(lacking)}, but site {self.site.name} has no such service"
+            refuse("without", message, hint)
 
     def _refuse_wrong_into(self) -> None:
         """Raise ParameterError unless `into` is a possible place for what is selected."""

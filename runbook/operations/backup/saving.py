@@ -278,18 +278,9 @@ class ProveBackup(Operation):
         """
         backup = self._backup
         kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
-        for text in self.arguments.passed_over(backup, [kind.name for kind in self._kinds]):
-            emit_note(text)
-        for name, other in self._newest.items():
-            if other.id != backup.id:
-                emit_note(Note.warning(f"this run does not prove the last backup of {name}: {other.id}"))
+        self._note_other_backups()
         if self.mode is Mode.PLAN:
-            backup.require()
-            self.check(f"backup {backup.id} is intact", lambda: CheckOutcome(True, "every file has its digest"))
-            untried = CheckOutcome.not_evaluated("a plan starts no scratch server")
-            self.check(f"backup {backup.id} can be restored", lambda: untried)
-            rows = [(kind.name, f"not evaluated: {untried.text}") for kind in kinds]
-            return Table(pd.DataFrame(rows, columns=["part", "proof"]), f"{backup.id} is intact")
+            return self._check_files_only([kind.name for kind in kinds])
         outcomes = self._damaged_parts()
         outcomes |= {kind.name: self._proof(kind) for kind in kinds if kind.name not in outcomes}
         if not outcomes:
@@ -307,6 +298,22 @@ class ProveBackup(Operation):
             raise StepFailed(f"not proved: {', '.join(others)}", "fix the causes above, and prove it again")
         rows = [(name, outcome.text) for name, outcome in outcomes.items()]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
+
+    def _note_other_backups(self) -> None:
+        for text in self.arguments.passed_over(self._backup, [kind.name for kind in self._kinds]):
+            emit_note(text)
+        for name, other in self._newest.items():
+            if other.id != self._backup.id:
+                emit_note(Note.warning(f"this run does not prove the last backup of {name}: {other.id}"))
+
+    def _check_files_only(self, parts: list[str]) -> Table:
+        backup = self._backup
+        backup.require()
+        self.check(f"backup {backup.id} is intact", lambda: CheckOutcome(True, "every file has its digest"))
+        untried = CheckOutcome.not_evaluated("a plan starts no scratch server")
+        self.check(f"backup {backup.id} can be restored", lambda: untried)
+        rows = [(part, f"not evaluated: {untried.text}") for part in parts]
+        return Table(pd.DataFrame(rows, columns=["part", "proof"]), f"{backup.id} is intact")
 
     def _damaged_parts(self) -> dict[str, CheckOutcome]:
         """Read every file, and return an outcome for each part that needs a damaged one."""

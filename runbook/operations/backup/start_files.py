@@ -18,7 +18,7 @@ from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.registry.location import RegistrySettings
 from runbook.services.zookeeper import restart as zookeeper
-from runbook.site import HostParameters
+from runbook.site import HostParameters, Site
 
 _KERNEL = ("/proc/", "/sys/")
 """A wrapper may read these files. They are not settings, and tar fails on their false sizes."""
@@ -47,14 +47,7 @@ def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
 
 def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
     """Read the start files of the daemons of a host's roles. Raises HostUnreachable."""
-    of_roles = {
-        "zookeeper": zookeeper.QUERY,
-        "mesos_master": flag_source(MASTER, hosts.site).query,
-        "mesos_slave": flag_source(SLAVE, hosts.site).query,
-        "marathon": marathon.flag_source(hosts.site).query,
-        "docker": docker.QUERY,
-    }
-    queries = [query for role, query in of_roles.items() if role in host.roles]
+    queries = _queries(hosts.site, host)
     facts = hosts.reading(host.name)
     facts.load(fact for query in queries for fact in query.needed_facts)
     launches = [query.read(facts) for query in queries]
@@ -63,7 +56,8 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
         if not (launch.problem or launch.next_start):
             paths |= _of_other_init(facts, query)
     unknown = [launch.name for launch in launches if launch.problem]
-    definitions, lack = {}, ""
+    definitions = {}
+    lack = ""
     try:
         for container in daemon_containers(hosts.site, facts, host.roles).values():
             definitions[container.program] = definition(facts, container)
@@ -79,6 +73,25 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
         registry = RegistrySettings.ask(hosts)
         if registry.unknown:
             unknown.append("the registry")
-        elif (mount := registry.mount_of(registry.file)) and mount.source:
-            paths.add(posixpath.normpath(f"{mount.source}/{posixpath.relpath(registry.file, mount.destination)}"))
+        elif path := _configuration_on_host(registry):
+            paths.add(path)
     return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions, lack)
+
+
+def _queries(site: Site, host: HostParameters) -> list[LaunchQuery]:
+    of_roles = {
+        "zookeeper": zookeeper.QUERY,
+        "mesos_master": flag_source(MASTER, site).query,
+        "mesos_slave": flag_source(SLAVE, site).query,
+        "marathon": marathon.flag_source(site).query,
+        "docker": docker.QUERY,
+    }
+    return [query for role, query in of_roles.items() if role in host.roles]
+
+
+def _configuration_on_host(registry: RegistrySettings) -> str | None:
+    """Return the host's path of the registry's configuration; None if that is only in the container."""
+    mount = registry.mount_of(registry.file)
+    if mount is None or not mount.source:
+        return None
+    return posixpath.normpath(f"{mount.source}/{posixpath.relpath(registry.file, mount.destination)}")

@@ -127,10 +127,10 @@ class AppDefinitions(RestorablePart):
         return [ENTRY]
 
     def plan(self, backup: Backup) -> RestorePlan:
-        content, moved = backup.json(ENTRY), MovedAddresses.of(backup, self.site)
+        content = backup.json(ENTRY)
+        moved = MovedAddresses.of(backup, self.site)
         saved = {name: self._saved(app, content, moved) for name, app in content["apps"].items()}
-        chosen = [saved[name] for name in _in_order(saved) if name in (self.selection.apps or saved)]
-        chosen = [app for app in chosen if app.id != self._mysql]
+        chosen = self._chosen_apps(saved)
         with _OneVersion.of(self.site) as marathon:
             current = _with_tasks(marathon)
             chosen, notes = _adapted(marathon, chosen, saved.values(), current)
@@ -144,18 +144,13 @@ class AppDefinitions(RestorablePart):
         notes += [note for item in restores if item.sends for note in self._notes(item, backup, content, moved)]
         if not self.selection.apps and (others := sorted(current.keys() - saved.keys() - {self._mysql})):
             notes.append(f"not in the backup, and left as they are: {first(others, NAMED)}")
-        rows = (
-            Difference(
-                "marathon",
-                f"app {item.app.id}",
-                item.summary,
-                overwrites=item.sends and item.exists,
-                waits=not item.sends,
-                obstacle=item.obstacle,
-            )
-            for item in restores
-        )
-        return _AppsPlan(tuple(rows), tuple(_requests(restores)), tuple(notes), restores, saved, imageless)
+        rows = tuple(map(_difference, restores))
+        return _AppsPlan(rows, tuple(_requests(restores)), tuple(notes), restores, saved, imageless)
+
+    def _chosen_apps(self, saved: Mapping[str, SavedApp]) -> list[SavedApp]:
+        """Return the selected apps in the order of their restore, without that of MySQL."""
+        names = self.selection.apps or saved
+        return [saved[name] for name in _in_order(saved) if name in names and saved[name].id != self._mysql]
 
     def _saved(self, app: Mapping[str, Any], content: Mapping[str, Any], moved: MovedAddresses) -> SavedApp:
         definition = deepcopy(app["definition"])
@@ -242,12 +237,11 @@ class AppDefinitions(RestorablePart):
         self, planner: AppPlanner, images: AppImages, item: AppRestore, saved: Mapping[str, SavedApp]
     ) -> None:
         marathon = planner.marathon
-        app, step = item.app, DeployedApp(self.site, item.app.definition)
+        app = item.app
+        step = DeployedApp(self.site, app.definition)
         step.prepare(marathon)
-        for need in app.needs if item.sends else ():
-            members = [other for name, other in saved.items() if _is_in(name, need)]
-            if members and all(other.ran for other in members):  # what did not run then is not needed now
-                require([Precondition(f"{need} runs before {app.id}", partial(dependency_runs, marathon, need))])
+        if item.sends:
+            _require_dependencies(marathon, app, saved)
         images.require(item)
         now = planner.plan(app, marathon.find(app.id))  # the earlier apps may have taken minutes
         if now is None:
@@ -297,6 +291,25 @@ def _adapted(
         definition = service_ports.replaced(marathon.sendable(app.definition, existing), ports)
         adapted.append(replace(app, definition=definition))
     return adapted, notes
+
+
+def _difference(restore: AppRestore) -> Difference:
+    return Difference(
+        "marathon",
+        f"app {restore.app.id}",
+        restore.summary,
+        overwrites=restore.sends and restore.exists,
+        waits=not restore.sends,
+        obstacle=restore.obstacle,
+    )
+
+
+def _require_dependencies(marathon: Marathon, app: SavedApp, saved: Mapping[str, SavedApp]) -> None:
+    """Raise CheckFailed unless the apps and groups that `app` depends on are running."""
+    for need in app.needs:
+        members = [other for name, other in saved.items() if _is_in(name, need)]
+        if members and all(other.ran for other in members):  # what did not run then is not needed now
+            require([Precondition(f"{need} runs before {app.id}", partial(dependency_runs, marathon, need))])
 
 
 def _is_in(app: str, app_or_group: str) -> bool:

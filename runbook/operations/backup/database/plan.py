@@ -164,36 +164,24 @@ class DatabaseComparison:
 
     def plan(self) -> DatabasePlan:
         """Return what a restore would do."""
-        saved, current = self._saved, self._current
-        changes = {item: text for item, state in self._wanted.items() if (text := self._change(state))}
-        for database in {SqlItem("database", item.database) for item in changes} - current.keys():
-            changes[database] = "missing"
-        extra = (item for item in self._chosen - self._wanted.keys() if item.kind != "database")
-        changes |= dict.fromkeys(extra, "not in the backup")
+        current = self._current
+        changes = self._differing_items()
         triggers = self._affected_triggers(changes)
         changes |= {item: "its table is unreadable" for item in triggers - changes.keys() if self._is_lost(item)}
         touched = {*changes, *triggers}
-        created = {
-            item: state
-            for item, state in saved.items.items()
-            if item in touched and (item in self._wanted or item.kind == "database")
-        }
+        created = self._to_create(touched)
         differences = [
             self._difference(item, text, drops=item not in created) for item, text in sorted(changes.items())
         ]
+
         accounts = {name: lines for name, lines in self._accounts.items() if self._is_incomplete(name)}
-        for name in accounts:
-            text = "half restored" if name in self._existing else "missing"
-            differences.append(Difference("mysql", f"account {name}", text, overwrites=False))
         grants = self._lacking_grants(accounts)
-        for name, privileges in grants.items():
-            text = f"lacks {first(list(map(str, privileges)), 5)}"
-            differences.append(Difference("mysql", f"account {name}", text, overwrites=False))
-        left = self._leftovers
-        unfinished = frozenset(item for item in left.items if not self._is_continued(item))
-        is_untidy = left.staging or left.items != unfinished or (left.is_marked and not unfinished)
-        if is_untidy and not differences:
+        differences += self._account_differences(accounts, grants)
+
+        unfinished = frozenset(item for item in self._leftovers.items if not self._is_continued(item))
+        if not differences and self._has_needless_leftovers(unfinished):
             differences.append(Difference("mysql", LEFTOVERS, "present", overwrites=False, drops=True))
+
         held = self._to_hold(touched, created)
         return DatabasePlan(
             tuple(differences),
@@ -203,7 +191,7 @@ class DatabaseComparison:
             dropped=tuple(sorted(touched - created.keys())),
             current=current,
             accounts=accounts,
-            marked=left.items,
+            marked=self._leftovers.items,
             unfinished=unfinished,
             reworded=tuple(self._reworded),
             grants=grants,
@@ -214,6 +202,40 @@ class DatabaseComparison:
             held=held,
             written=tuple(self._written),
         )
+
+    def _differing_items(self) -> dict[SqlItem, str]:
+        """Return the selected items that differ from the backup, and their missing databases, each with a summary."""
+        changes = {item: text for item, state in self._wanted.items() if (text := self._change(state))}
+        databases = {SqlItem("database", item.database) for item in changes}
+        for database in databases - self._current.keys():
+            changes[database] = "missing"
+        for item in self._chosen - self._wanted.keys():
+            if item.kind != "database":
+                changes[item] = "not in the backup"
+        return changes
+
+    def _to_create(self, touched: Collection[SqlItem]) -> ItemStates:
+        """Return the touched items that come from the backup. The others are only dropped."""
+        return {
+            item: state
+            for item, state in self._saved.items.items()
+            if item in touched and (item in self._wanted or item.kind == "database")
+        }
+
+    def _account_differences(self, incomplete: Accounts, grants: Mapping[str, list[Privilege]]) -> Iterator[Difference]:
+        for name in incomplete:
+            text = "half restored" if name in self._existing else "missing"
+            yield Difference("mysql", f"account {name}", text, overwrites=False)
+        for name, privileges in grants.items():
+            text = f"lacks {first(list(map(str, privileges)), 5)}"
+            yield Difference("mysql", f"account {name}", text, overwrites=False)
+
+    def _has_needless_leftovers(self, unfinished: frozenset[SqlItem]) -> bool:
+        """Return whether an earlier restore has left more than the marks of the items that stay `unfinished`."""
+        left = self._leftovers
+        if left.staging or left.items != unfinished:
+            return True
+        return left.is_marked and not unfinished
 
     def _is_whole(self, item: SqlItem) -> bool:
         return item.kind == "database" and self._saved.catalog.scope is None

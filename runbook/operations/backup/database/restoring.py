@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 
 from runbook.errors import RunbookError
 from runbook.operations.backup.database.holding import HeldTables
@@ -12,7 +13,7 @@ from runbook.operations.backup.database.plan import DatabasePlan
 from runbook.operations.backup.database.saved import SavedDatabase
 from runbook.operations.backup.database.staging import Staging, large_packets, lifted
 from runbook.operations.backup.database.switch import TableSwitch
-from runbook.services.mysql.accounts import grant, grants_on, read_accounts
+from runbook.services.mysql.accounts import Accounts, grant, grants_on, read_accounts
 from runbook.services.mysql.binary_log import is_logging
 from runbook.services.mysql.catalog import list_items
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
@@ -194,35 +195,47 @@ class DatabaseRestore:
 
     def _create_programs(self, done: Collection[SqlItem]) -> None:
         """Create and drop all but the tables with rows, and the triggers that are `done`."""
-        plan, console = self.plan, self._console
         unchanged = self._failures.keys() - self.placed
-        for item in plan.dropped:
-            is_gone = item.kind == "table" or item in done or (item.kind == "view" and plan.switches)
-            if not is_gone and plan.current[item].owner not in unchanged:
-                self._note(item, console.attempt(item.drop))
-        states = [state for state in creation_order(plan.created.values()) if not state.has_rows]
-        states = [state for state in states if state.item not in done]
+        self._drop_programs(done, unchanged)
+        ordered = creation_order(self.plan.created.values())
+        states = [state for state in ordered if not state.has_rows and state.item not in done]
         for state in states:
-            if state.item.kind == "database" and state.item in plan.current:
-                self._note(state.item, console.attempt(f"ALTER{state.statement.removeprefix('CREATE')};"))
+            if state.item.kind == "database" and state.item in self.plan.current:
+                self._note(state.item, self._console.attempt(f"ALTER{state.statement.removeprefix('CREATE')};"))
             elif state.table and state.owner in unchanged:
                 self._note(state.item, f"it is left as it is, like {state.owner}")
         programs = [state.item for state in states if state.item.kind != "database" and state.owner not in unchanged]
-        routines = [item for item in programs if item.kind in ("function", "procedure")]
-        existing = read_accounts(console)[0] if routines else {}
+        self._replace_programs(programs)
+
+    def _drop_programs(self, done: Collection[SqlItem], unchanged: Collection[SqlItem]) -> None:
+        """Drop what is left to drop, except the triggers of the tables that have failed and are `unchanged`."""
+        for item in self.plan.dropped:
+            is_switched_out = item.kind == "table" or (item.kind == "view" and self.plan.switches)
+            if is_switched_out or item in done:
+                continue
+            if self.plan.current[item].owner not in unchanged:
+                self._note(item, self._console.attempt(item.drop))
+
+    def _replace_programs(self, programs: Collection[SqlItem]) -> None:
+        """Replace each program. The views that fail are tried again, after the grants and in any order."""
+        existing: Accounts = {}
+        if any(item.kind in ("function", "procedure") for item in programs):
+            existing, _ = read_accounts(self._console)
         saved = {name: lines for name, lines in self._saved.accounts.items() if name in existing}
-
-        def create(item: SqlItem) -> str:
-            reason = self._replace(item)
-            had_grants = item in plan.current and item not in plan.marked
-            refused = grant(console, grants_on(item, existing if had_grants else saved))
-            return reason or refused
-
+        create = partial(self._replace_with_grants, existing=existing, saved=saved)
         for item in programs:
             self._note(item, create(item))
         if views := [item for item in programs if item.kind == "view" and item in self._failures]:
             self._grant()
             self._in_any_order(views, create)
+
+    def _replace_with_grants(self, item: SqlItem, existing: Accounts, saved: Accounts) -> str:
+        """Replace a program, and give back the grants that its DROP removes. Return why that failed, if it did."""
+        reason = self._replace(item)
+        had_grants = item in self.plan.current and item not in self.plan.marked
+        accounts = existing if had_grants else saved
+        refused = grant(self._console, grants_on(item, accounts))
+        return reason or refused
 
     def _finish_accounts(self) -> None:
         """Give the remaining grants. An account that lacks one stays marked, so that the next restore continues."""

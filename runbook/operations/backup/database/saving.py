@@ -10,7 +10,7 @@ Sources: 'Metadata Locking' and 'Consistent Nonlocking Reads' of MySQL 5.7.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import asdict
 from itertools import chain
 from typing import Any
@@ -95,23 +95,31 @@ class DatabaseSaver:
         while True:
             states = self._listed()
             before = {item: state.described for item, state in states.items()}
-            for item, state in states.items():
-                state.problem = state.problem or self._problems.get(item, "")
-                self._reader.read(self._console, state)
-            if not may_lock:
-                for state in without_transactions(states.values()):
-                    state.problem = f"its engine is {state.engine}, which has no snapshots: {_LOCK_HINT}"
+            self._read_definitions(states, may_lock)
             lock = bool(without_transactions(states.values()))
             is_saved = self._save_tables(states, before, lock)
-            for item, state in states.items():
-                if item.kind == "table" and (state.problem or not is_saved):
-                    self._writer.entries.pop(entry_of(item), None)
+            self._discard_failed_tables(states, is_saved)
             if is_saved and self._scope is None:
                 # Under the locks: a table that a waiting RENAME moves afterwards can look as if it had lost its file.
                 self._never_saved = list(never_saved(self._console))
             self._console.rows("ROLLBACK;\nUNLOCK TABLES;")
             if is_saved:
                 return self._finish(states, lock)
+
+    def _read_definitions(self, states: ItemStates, may_lock: bool) -> None:
+        """Read each item, and give a problem to those that failed in an earlier try or would need the lock."""
+        for item, state in states.items():
+            state.problem = state.problem or self._problems.get(item, "")
+            self._reader.read(self._console, state)
+        if not may_lock:
+            for state in without_transactions(states.values()):
+                state.problem = f"its engine is {state.engine}, which has no snapshots: {_LOCK_HINT}"
+
+    def _discard_failed_tables(self, states: ItemStates, is_saved: bool) -> None:
+        """Remove the entries of the tables with a problem, or of all tables if the backup begins again."""
+        for item, state in states.items():
+            if item.kind == "table" and (state.problem or not is_saved):
+                self._writer.entries.pop(entry_of(item), None)
 
     def _listed(self) -> ItemStates:
         states = list_items(self._console, self._scope or ())
@@ -124,27 +132,40 @@ class DatabaseSaver:
         """Return whether all were saved from one snapshot, at which the catalog was as `before`."""
         console = self._console
         sizes = table_sizes(console)
-        console.announce("lock MySQL's tables" if lock else "take a snapshot of MySQL")
         if lock:
+            console.announce("lock MySQL's tables")
             console.rows(_LOCK)
         else:
+            console.announce("take a snapshot of MySQL")
             console.rows(_LIMIT_SILENCE)
         console.rows(_BEGIN)
-        altered: list[SqlItem] = []
-
-        def hold(state: ItemState) -> None:
-            if not hold_definition(console, state):
-                altered.append(state.item)
 
         # In the order of their names, in which DDL locks tables too, so that the two do not deadlock.
         tables = [state for state in states.values() if state.has_rows]
         transactional = [state for state in tables if state.engine == "InnoDB" and not state.problem]
-        return (
-            self._for_each(tables, hold)
-            and self._take_snapshot(transactional[:1], lock)
-            and self._is_steady(states, before, altered)
-            and self._for_each(tables, lambda state: self._save_table(state, sizes.get(state.item, 0)))
-        )
+        altered = self._hold_definitions(tables)
+        if altered is None:
+            return False
+        if not self._take_snapshot(transactional[:1], lock):
+            return False
+        if not self._is_steady(states, before, altered):
+            return False
+        return self._for_each(tables, lambda state: self._save_table(state, sizes.get(state.item, 0)))
+
+    def _hold_definitions(self, tables: Iterable[ItemState]) -> list[SqlItem] | None:
+        """Lock the tables against DDL. Return those that were altered since they were read; None if one fails."""
+        altered = []
+        for state in tables:
+            if state.problem:
+                continue
+            try:
+                is_unchanged = hold_definition(self._console, state)
+            except SqlFailed as error:
+                self._note_failure(state.item, error)
+                return None
+            if not is_unchanged:
+                altered.append(state.item)
+        return altered
 
     def _take_snapshot(self, tables: Collection[ItemState], lock: bool) -> bool:
         """Read from `tables`, which fixes the snapshot, and note the position of the binary log. Like `_for_each`."""
@@ -153,7 +174,8 @@ class DatabaseSaver:
         def read(state: ItemState) -> None:
             console.rows(f"SELECT 1 FROM {state.item.sql} LIMIT 1;")
 
-        self._position, self._no_position = None, ""
+        self._position = None
+        self._no_position = ""
         if self._scope is not None or not is_logging(console):
             return self._for_each(tables, read)
         if lock:
@@ -177,15 +199,22 @@ class DatabaseSaver:
             try:
                 action(state)
             except SqlFailed as error:
-                if error.number in _TRANSIENT and self._retries:
-                    self._retries = 0 if error.number in LOST else self._retries - 1  # it may crash the server
-                else:
-                    self._problems[state.item] = error.reason
+                self._note_failure(state.item, error)
                 return False
         return True
 
+    def _note_failure(self, table: SqlItem, error: SqlFailed) -> None:
+        """Spend a retry on a table that has failed, or leave it out of the next try."""
+        if error.number not in _TRANSIENT or not self._retries:
+            self._problems[table] = error.reason
+        elif error.number in LOST:  # the table may crash the server, so it gets only one more try
+            self._retries = 0
+        else:
+            self._retries -= 1
+
     def _save_table(self, state: ItemState, on_disk: int) -> None:
-        item, console = state.item, self._console
+        item = state.item
+        console = self._console
         console.announce(f"sum up {item}")
         state.total = total = row_sum(console, item, state.columns)
         console.announce(f"save {item}")
@@ -216,40 +245,56 @@ class DatabaseSaver:
         return True
 
     def _finish(self, states: ItemStates, lock: bool) -> dict[str, Any]:
-        console, writer = self._console, self._writer
-        for item, state in states.items():
+        """Add the catalog, the accounts and the scripts to the saved tables, and return the summary."""
+        for state in states.values():
             if state.engine == SEQUENCE:  # it must be ahead of the numbers in the rows
-                self._reader.read(console, state)
-            for outer in (SqlItem("database", item.database), state.owner):
-                if not state.problem and (outer not in states or states[outer].problem) and self._is_wanted(outer):
-                    state.problem = f"{outer} is not saved"
-        self.saved = saved = {item: state for item, state in states.items() if not state.problem}
+                self._reader.read(self._console, state)
+            if not state.problem:
+                state.problem = self._unsaved_owner(state, states)
+        self.saved = {item: state for item, state in states.items() if not state.problem}
         problems = {str(item): state.problem for item, state in states.items() if state.problem}
-        uncovered = [f"{item}: {text}" for item, text in problems.items() if text == INVALID]
-        uncovered += [f"{item}: {text}" for item, state in saved.items() for text in state.uncovered]
+        uncovered = _uncovered_items(self.saved, problems)
+
         accounts: Accounts = {}
         if self._scope is None:
-            accounts, unread = read_accounts(console)
+            accounts, unread = read_accounts(self._console)
             problems |= {f"account {name}": reason for name, reason in unread.items()}
             uncovered += self._never_saved
-            proxies = (name for name, lines in accounts.items() if any(line.startswith(PROXY) for line in lines))
-            uncovered += [f"account {name}: its PROXY grant, which root@localhost must give" for name in proxies]
+            uncovered += _uncovered_grants(accounts)
+
+        self._save_catalog(problems, uncovered)
+        self._writer.add_json(ACCOUNTS, accounts if self._scope is None else self._grantees(self.saved))
+        self._writer.uncovered += [f"MySQL's {text}" for text in (*uncovered, self._no_position) if text]
+        summary = self._summary(accounts, problems, lock)
+        summary["joined"] = {"dump.sql": self._save_scripts(self.saved)}
+        return summary
+
+    def _unsaved_owner(self, state: ItemState, states: ItemStates) -> str:
+        """Return the problem of an item whose database or table is not saved; empty if both are."""
+        for owner in (SqlItem("database", state.item.database), state.owner):
+            is_saved = owner in states and not states[owner].problem
+            if self._is_wanted(owner) and not is_saved:
+                return f"{owner} is not saved"
+        return ""
+
+    def _save_catalog(self, problems: Mapping[str, str], uncovered: list[str]) -> None:
         scope = None if self._scope is None else sorted(self._scope)
-        catalog = SavedCatalog(server_version(console), list(saved.values()), sorted(problems), uncovered, scope)
-        writer.add_json(CATALOG, asdict(catalog))
-        writer.add_json(ACCOUNTS, accounts if scope is None else self._grantees(saved))
-        writer.uncovered += [f"MySQL's {text}" for text in (*uncovered, self._no_position) if text]
+        version = server_version(self._console)
+        catalog = SavedCatalog(version, list(self.saved.values()), sorted(problems), uncovered, scope)
+        self._writer.add_json(CATALOG, asdict(catalog))
+
+    def _summary(self, accounts: Accounts, problems: Mapping[str, str], lock: bool) -> dict[str, Any]:
+        rows = {item: state.total.rows for item, state in self.saved.items() if state.total}
         return {
-            "text": described(saved, lock),
-            "databases": [item.database for item in saved if item.kind == "database"],
+            "text": described(self.saved, lock),
+            "databases": [item.database for item in self.saved if item.kind == "database"],
             "locked": lock,
-            "rows": {item.path: state.total.rows for item, state in saved.items() if state.total},
-            "binary_log": self._position and asdict(self._position),
-            "holds": sorted([*map(str, saved), *(f"account {name}" for name in accounts)]),
-            "empty": sorted(str(item) for item, state in saved.items() if state.total and not state.total.rows),
+            "rows": {item.path: count for item, count in rows.items()},
+            "binary_log": asdict(self._position) if self._position else None,
+            "holds": sorted([*map(str, self.saved), *(f"account {name}" for name in accounts)]),
+            "empty": sorted(str(item) for item, count in rows.items() if not count),
             "lacks": {item: text for item, text in problems.items() if text != INVALID},
-            "unfinished": bool(RestoreLeftovers.read(console).items),
-            "joined": {"dump.sql": self._save_scripts(saved)},
+            "unfinished": bool(RestoreLeftovers.read(self._console).items),
         }
 
     def _grantees(self, saved: ItemStates) -> Accounts:
@@ -265,7 +310,8 @@ class DatabaseSaver:
 
     def _save_scripts(self, saved: ItemStates) -> list[str]:
         """Add the entries that a load by hand needs besides the tables, and return all in the order of that load."""
-        names, programs = [], [SETTINGS]
+        names = []
+        programs = [SETTINGS]
         databases = {item.database: state for item, state in saved.items() if item.kind == "database"}
         for name, database in databases.items():
             tables = [state for item, state in saved.items() if item[:2] == ("table", name)]
@@ -279,3 +325,15 @@ class DatabaseSaver:
                 programs.append(state.script(databases[state.item.database].collation))
         self._writer.add(PROGRAMS, map(encoded, programs))
         return [*names, PROGRAMS]
+
+
+def _uncovered_items(saved: ItemStates, problems: Mapping[str, str]) -> list[str]:
+    """Describe what no backup can hold: invalid items, and parts of saved ones."""
+    invalid = [f"{item}: {text}" for item, text in problems.items() if text == INVALID]
+    inexact = [f"{item}: {text}" for item, state in saved.items() for text in state.uncovered]
+    return invalid + inexact
+
+
+def _uncovered_grants(accounts: Accounts) -> list[str]:
+    proxies = (name for name, lines in accounts.items() if any(line.startswith(PROXY) for line in lines))
+    return [f"account {name}: its PROXY grant, which root@localhost must give" for name in proxies]

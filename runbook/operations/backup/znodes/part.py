@@ -293,8 +293,9 @@ class MarathonZnodes(RestorablePart):
         container = daemon_containers(self.site, host, ["marathon"]).get("marathon")
         if container and not container.is_stopped:
             return str(container)
-        starters = (path.rpartition("/")[2] for path in (container.starters(host) if container else ()))
-        for unit in host.existing(Unit(name) for name in starters if name.endswith(".service")):
+        starters = container.starters(host) if container else ()
+        units = [Unit(path.rpartition("/")[2]) for path in starters if path.endswith(".service")]
+        for unit in host.existing(units):
             if unit.active == "activating":
                 return f"{unit.id} is about to start marathon"
         processes = own_processes(host, "marathon")
