@@ -131,54 +131,88 @@ def run(
     a service that does not answer is not an error if `step.foreseen()` returns a change, unless TLS or the tunnel
     failed. In a rollout on selected hosts (`--hosts`) the step is skipped.
     """
-    began = time.monotonic()
-
-    def end(status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
-        seconds = time.monotonic() - began
-        result = StepResult(step.service, step.label, status, summary, diff, seconds, uncertain=uncertain)
-        return ApplyResult(step.label, mode, (result.record(),))
-
+    attempt = _Attempt(step, client, mode, approval)
     if Scope.in_force().hosts:
-        return end(Status.SKIPPED, f"{NOT_SELECTED}: it concerns the whole cluster")
-    change: Change | None = None
+        return attempt.record(Status.SKIPPED, f"{NOT_SELECTED}: it concerns the whole cluster")
     try:
-        if mode is Mode.APPLY:
-            step.prepare(client)
-        state = step.read(client)
-        change = step.plan(state)
-        if change and mode is not Mode.VERIFY:
-            step.require_accepted(client, state)
-        if change and mode is Mode.PLAN:
-            step.validate(state)
-            for request in _requests(step, change):
-                approval.expect(request)
         if mode is not Mode.APPLY:
-            change = change or step.unfinished(state)
-            return end(Status.WOULD_CHANGE, change.summary, change.diff) if change else end(Status.OK)
-        with ExitStack() as until_verified:
-            with _cleared(step, client, change, approval, exclusive) as change:
-                if change:
-                    begin_change(step.service, step.label)
-                    until_verified.enter_context(approval.making([_proposed(step, change)]))
-                applied = step.apply(client, change) if change else None
-            step.verify(client, change, applied)
+            attempt.preview()
+            return attempt.record_change(Status.WOULD_CHANGE)
+        attempt.apply(exclusive)
     except _Refused as refused:
-        refused.error.result = end(Status.SKIPPED, refused.summary)
+        refused.error.result = attempt.record(Status.SKIPPED, refused.summary)
         raise refused.error from None
     except RunbookError as error:
-        silent = isinstance(error, SILENT)
-        may_be_missing = silent and not isinstance(error, _OUT_OF_REACH)
+        may_be_missing = isinstance(error, SILENT) and not isinstance(error, _OUT_OF_REACH)
         if may_be_missing and mode is Mode.PLAN and (expected := step.foreseen()):
             summary = f"{expected.summary}, once {step.service} answers"
-            return end(Status.WOULD_CHANGE, summary, expected.diff, uncertain=True)
-        summary = f"{change.summary}: {error}" if change else str(error)
-        result = end(Status.UNREACHABLE if silent else Status.FAILED, summary, change.diff if change else "")
+            return attempt.record(Status.WOULD_CHANGE, summary, expected.diff, uncertain=True)
+        result = attempt.record_failure(error)
         if mode is Mode.VERIFY:
             return result
         if isinstance(error, ApplyFailed | GateRefused):
             error.result = result
         raise
-    return end(Status.CHANGED, change.summary, change.diff) if change else end(Status.OK)
+    return attempt.record_change(Status.CHANGED)
+
+
+class _Attempt(Generic[Client, State]):
+    """One run of a step. It keeps the last planned change, which the result shows however the run ends."""
+
+    def __init__(self, step: ApiStep[Client, State], client: Client, mode: Mode, approval: Approval) -> None:
+        self._step = step
+        self._client = client
+        self._mode = mode
+        self._approval = approval
+        self._began = time.monotonic()
+        self._change: Change | None = None
+
+    def preview(self) -> None:
+        """Find the change without making it. A plan also validates it, and notes its gates."""
+        state = self._step.read(self._client)
+        self._change = self._step.plan(state)
+        if not self._change:
+            self._change = self._step.unfinished(state)
+        elif self._mode is Mode.PLAN:
+            self._step.require_accepted(self._client, state)
+            self._step.validate(state)
+            for request in _requests(self._step, self._change):
+                self._approval.expect(request)
+
+    def apply(self, exclusive: Callable[[], AbstractContextManager[object]]) -> None:
+        """Plan the change, pass its preconditions and gates, make it, and verify the result."""
+        step = self._step
+        step.prepare(self._client)
+        state = step.read(self._client)
+        self._change = step.plan(state)
+        if self._change:
+            step.require_accepted(self._client, state)
+        with ExitStack() as until_verified:
+            applied = None
+            with _cleared(step, self._client, self._change, self._approval, exclusive) as change:
+                self._change = change
+                if change:
+                    begin_change(step.service, step.label)
+                    until_verified.enter_context(self._approval.making([_proposed(step, change)]))
+                    applied = step.apply(self._client, change)
+            step.verify(self._client, change, applied)
+
+    def record_change(self, status: Status) -> ApplyResult:
+        """Record the change with `status`, or that there is none."""
+        if not self._change:
+            return self.record(Status.OK)
+        return self.record(status, self._change.summary, self._change.diff)
+
+    def record_failure(self, error: RunbookError) -> ApplyResult:
+        status = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
+        if not self._change:
+            return self.record(status, str(error))
+        return self.record(status, f"{self._change.summary}: {error}", self._change.diff)
+
+    def record(self, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
+        seconds = time.monotonic() - self._began
+        result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
+        return ApplyResult(self._step.label, self._mode, (result.record(),))
 
 
 class _Refused(Exception):
@@ -213,42 +247,63 @@ def _cleared(
     """
     if change is None:
         return nullcontext()
-    approved: dict[str, Change] = {}  # by the hash of the plan
+    rounds = _GateRounds(step, client, change, approval)
+    delays = {"approval or wait": rounds.is_outdated}
+    return cleared(rounds.plan, delays, lambda: step.label, before=rounds.ask, exclusive=exclusive)
 
-    def unapproved(change: Change) -> list[GateRequest]:
-        requests = [*approval.beyond_plan([_proposed(step, change)]), *_requests(step, change)]
-        if any(approved.get(request.plan, change) != change for request in requests):
-            # Asking again would not show what differs.
-            raise StepFailed(
-                f"{step.label}: the state changed while waiting for approval; nothing was changed",
-                "review the current state and run it again",
-            )
-        return [request for request in requests if request.plan not in approved]
 
-    def hold_at_once(change: Change) -> bool:
-        try:
-            return require(step.preconditions(client, change))
-        except CheckFailed as error:
-            raise _Refused(error, f"not changed: {error.message}") from None
+class _GateRounds(Generic[Client, State]):
+    """A change and its approvals so far. Each round of `cleared` calls `ask`, `plan` and `is_outdated`."""
 
-    def ask() -> None:
+    def __init__(self, step: ApiStep[Client, State], client: Client, change: Change, approval: Approval) -> None:
+        self._step = step
+        self._client = client
+        self._change: Change | None = change
+        self._approval = approval
+        self._approved: dict[str, Change] = {}  # by the hash of the plan
+
+    def ask(self) -> None:
+        """Ask at the gates that have not approved the change yet. Raises _Refused and StepFailed."""
+        change = self._change
         assert change is not None  # nothing delays a plan without a change
-        if requests := unapproved(change):
-            hold_at_once(change)
+        requests = self._unapproved(change)
+        if requests:  # ask nobody about a change that would be refused
+            self._require_preconditions(change)
         for request in requests:
             try:
-                approval.require(request)
+                self._approval.require(request)
             except GateRefused as error:
                 raise _Refused(error, f"gate '{request.name}' was not approved") from None
-            approved[request.plan] = change
+            self._approved[request.plan] = change
 
-    def plan(delay: str) -> Change | None:
-        nonlocal change
-        if delay or approved:
-            change = step.plan(step.read(client))
-        return change
+    def plan(self, delay: str) -> Change | None:
+        """Return the change, planned again if there was a wait."""
+        if delay or self._approved:
+            self._change = self._step.plan(self._step.read(self._client))
+        return self._change
 
-    def is_outdated(change: Change | None) -> bool:
-        return change is not None and (bool(unapproved(change)) or not hold_at_once(change))
+    def is_outdated(self, change: Change | None) -> bool:
+        """Return whether a change needs another round. Raises _Refused and StepFailed."""
+        if change is None:
+            return False
+        if self._unapproved(change):
+            return True
+        held_at_once = self._require_preconditions(change)
+        return not held_at_once
 
-    return cleared(plan, {"approval or wait": is_outdated}, lambda: step.label, before=ask, exclusive=exclusive)
+    def _unapproved(self, change: Change) -> list[GateRequest]:
+        requests = [*self._approval.beyond_plan([_proposed(self._step, change)]), *_requests(self._step, change)]
+        if any(self._approved.get(request.plan, change) != change for request in requests):
+            # Asking again would not show what differs.
+            raise StepFailed(
+                f"{self._step.label}: the state changed while waiting for approval; nothing was changed",
+                "review the current state and run it again",
+            )
+        return [request for request in requests if request.plan not in self._approved]
+
+    def _require_preconditions(self, change: Change) -> bool:
+        """Wait until the preconditions hold, and return whether they did at once. Raises _Refused."""
+        try:
+            return require(self._step.preconditions(self._client, change))
+        except CheckFailed as error:
+            raise _Refused(error, f"not changed: {error.message}") from None

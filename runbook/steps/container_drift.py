@@ -229,7 +229,12 @@ def _variables(
     for name in sorted((current.keys() | theirs.keys()) - requested):
         if current.get(name) == theirs.get(name) or (defaults.proxies and _OF_A_PROXY.match(name)):
             continue
-        value = ABSENT if name not in current else current[name] if name in shown else NOT_SHOWN
+        if name not in current:
+            value = ABSENT
+        elif name in shown:
+            value = current[name]
+        else:
+            value = NOT_SHOWN
         yield f"env {name}", (value, "the image's" if name in theirs else ABSENT)
 
 

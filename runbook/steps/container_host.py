@@ -69,8 +69,10 @@ def port_holders(host: HostFacts, name: str, ports: Collection[int]) -> tuple[li
         return [], []
     containers = {container.id: container for container in publishers(host, name, ports)}
     others = set(ports).difference(*(published_ports(container.inspected) for container in containers.values()))
+    if not others:
+        return list(containers.values()), []
     processes = []
-    for listener in listeners(host, others) if others else ():
+    for listener in listeners(host, others):
         if container := _container_of(host, listener):
             containers[container.id] = container
         else:

@@ -172,36 +172,46 @@ class Container(Restartable):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         if later := once_docker_answers("create and start", host, _added(self._desired({}))):
             return later
-        desired, when = self._desired({}), f", once there is an image {self.image}"
         if image := host.value(InspectedImage(self.image)):
-            desired, when = self._desired(image.config) | {"image": f"{self.image} {image.id}"}, ""
-        own, holder = self._own(host), self._holder(host)
+            desired = self._desired(image.config) | {"image": f"{self.image} {image.id}"}
+            when = ""
+        else:
+            desired = self._desired({})
+            when = f", once there is an image {self.image}"
+        own = self._own(host)
+        holder = self._holder(host)
         inspected = holder or own
         if inspected is None:
             return Change(f"create and start{when}", _added(desired), actions=("create",))
-        name = _name(inspected)
-        differences = {} if holder is None else {"name": (name, self.name)}
+
+        differences = {}
+        taking: tuple[str, ...] = ()
+        where = ""
+        if holder is not None:
+            differences["name"] = (_name(holder), self.name)
+            # A container of this name that never ran is removed, so that the holder of the port can take the name.
+            taking = ("rename",) if own is None else ("clear", "rename")
+            where = f" {_name(holder)}, which publishes {self._at}"
         differences |= self._differences(inspected, desired, host)
         kept = self._kept(inspected, differences, host)
         foreign = {key: differences.pop(key) for key in kept if key in differences}
-        # A container of this name that never ran is removed, so that the holder of the port can take the name.
-        taking = () if holder is None else ("rename",) if own is None else ("clear", "rename")
-        where = "" if holder is None else f" {name}, which publishes {self._at}"
-        if differences.keys() - {"restart", "name"}:
-            consequence = self._consequence(inspected, kept)
-            if named_container(host, self._set_aside) is not None:
-                consequence += f"; {self._set_aside}, which an earlier replacement has left, is removed"
-            return Change(
-                f"replace{where}{when}",
-                before_after(differences),
-                observed=inspected["Id"],
-                actions=(*taking, "replace"),
-                gate=self.gate,
-                consequence=consequence,
-                content=self._successor(inspected, kept, host).encode(),
-                keeps_former=True,
-            )
-        return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign, host)
+        needs_replacement = bool(differences.keys() - {"restart", "name"})
+        if not needs_replacement:
+            return self._changed_in_place(inspected, differences, taking, where) or self._reported(foreign, host)
+
+        consequence = self._consequence(inspected, kept)
+        if named_container(host, self._set_aside) is not None:
+            consequence += f"; {self._set_aside}, which an earlier replacement has left, is removed"
+        return Change(
+            f"replace{where}{when}",
+            before_after(differences),
+            observed=inspected["Id"],
+            actions=(*taking, "replace"),
+            gate=self.gate,
+            consequence=consequence,
+            content=self._successor(inspected, kept, host).encode(),
+            keeps_former=True,
+        )
 
     def reviewed(self, change: Change) -> Sequence[str]:
         # Not the diff: a plan cannot know the id and the defaults of an image that is loaded later.
@@ -234,6 +244,21 @@ class Container(Restartable):
 
     def _successor(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> str:
         """Return the sh function `create` for a replacement. Raises StepFailed if it cannot keep a setting."""
+        options = self._options_to_keep(inspected, kept)
+        inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
+        environment = {name: value for name, value in self.environment.items() if f"env {name}" not in kept}
+        environment |= {name: inherited[name] for name in self.environment if name in inherited}
+        step = replace(
+            self,
+            environment=environment,
+            restart=_policy(inspected["HostConfig"]["RestartPolicy"]) if "restart" in kept else self.restart,
+            ports={port: inside for port, inside in self.ports.items() if f"port {port}" not in kept},
+            command=tuple(inspected["Config"].get("Cmd") or ()) if "command" in kept else self.command,
+        )
+        return step._create(options, inherited)
+
+    def _options_to_keep(self, inspected: Mapping[str, Any], kept: Collection[str]) -> list[str]:
+        """Return the options of `docker create` for the kept settings. Raises StepFailed if one has no option."""
         requested = {"restart", *(f"env {name}" for name in self.environment)}
         options = {setting: create_options(inspected, setting) for setting in kept if setting not in requested}
         if lost := [setting for setting, words in options.items() if words is None]:
@@ -242,16 +267,7 @@ class Container(Restartable):
                 f"recreate it by hand; or, to give them up with all files inside the container: "
                 f"docker rm -f {_name(inspected)}, then run this again",
             )
-        inherited = {name: value for name, value in variables(inspected["Config"]).items() if f"env {name}" in kept}
-        environment = {name: value for name, value in self.environment.items() if f"env {name}" not in kept}
-        step = replace(
-            self,
-            environment=environment | {name: inherited[name] for name in self.environment if name in inherited},
-            restart=_policy(inspected["HostConfig"]["RestartPolicy"]) if "restart" in kept else self.restart,
-            ports={port: inside for port, inside in self.ports.items() if f"port {port}" not in kept},
-            command=tuple(inspected["Config"].get("Cmd") or ()) if "command" in kept else self.command,
-        )
-        return step._create([word for words in options.values() for word in words or ()], inherited)
+        return [word for words in options.values() for word in words or ()]
 
     def _changed_in_place(
         self, inspected: Mapping[str, Any], differences: dict[str, tuple[str, str]], taking: tuple[str, ...], where: str
@@ -342,25 +358,17 @@ class Container(Restartable):
         """Return what is lost if the container is replaced, and which data stays behind in volumes."""
         desired = {_directory(host): _directory(inside) for host, inside in self.volumes.items()}
         staying = {mount.destination: mount.source for mount in mounts(inspected) if mount.setting in settings}
-        sources = {
-            mount["Destination"]: f"volume {mount['Name']}" if mount.get("Name") else _directory(mount["Source"])
-            for mount in inspected.get("Mounts") or ()
-            if (mount.get("Name") or mount.get("Source")) and mount["Destination"] not in staying
-        }
+        sources = {inside: source for inside, source in _mount_sources(inspected).items() if inside not in staying}
         exchanged = {host: inside for host, inside in desired.items() if sources.get(inside, host) != host}
-        kept = ", ".join(host for host in (*staying.values(), *desired) if host not in exchanged)
-        parts = [
-            f"{kept and f'the data in {kept} is kept, '}everything else that it wrote is lost",
-            *(
-                f"the data in its {inside} stays behind in {source}"
-                for inside, source in sorted(sources.items())
-                if desired.get(source) != inside
-            ),
-            *(
-                f"its {inside} will hold only what is in {host}: nothing is copied"
-                for host, inside in exchanged.items()
-            ),
-        ]
+        loss = "everything else that it wrote is lost"
+        if kept := ", ".join(host for host in (*staying.values(), *desired) if host not in exchanged):
+            loss = f"the data in {kept} is kept, {loss}"
+        parts = [loss]
+        for inside, source in sorted(sources.items()):
+            if desired.get(source) != inside:
+                parts.append(f"the data in its {inside} stays behind in {source}")
+        for host, inside in exchanged.items():
+            parts.append(f"its {inside} will hold only what is in {host}: nothing is copied")
         if others := [setting for setting in settings if not setting.startswith("volume ")]:
             parts.append(f"these settings are kept: {', '.join(others)}")
         return f"{_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
@@ -544,6 +552,17 @@ def _is_up(inspected: Mapping[str, Any] | None) -> bool:
 def _name(inspected: Mapping[str, Any]) -> str:
     name: str = inspected["Name"]
     return name.removeprefix("/")
+
+
+def _mount_sources(inspected: Mapping[str, Any]) -> dict[str, str]:
+    """Return the volume or the host's directory that holds each mounted path of a container."""
+    sources = {}
+    for mount in inspected.get("Mounts") or ():
+        if mount.get("Name"):
+            sources[mount["Destination"]] = f"volume {mount['Name']}"
+        elif mount.get("Source"):
+            sources[mount["Destination"]] = _directory(mount["Source"])
+    return sources
 
 
 START_TRIES = 50

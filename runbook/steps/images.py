@@ -207,6 +207,14 @@ class Image(FactStep):
                 "save the new image under a tag that begins with its version, and set that tag in the parameters",
             )
         host.load([FileDigest(self._remote), *map(InspectedImage, self._other_tags)])
+        change = self._plan_load(host, images, current, desired)
+        replaced = self._replaced_tags(host, images, current)
+        if self.guard and replaced:
+            return self.guard(change, replaced)
+        return change
+
+    def _plan_load(self, host: HostFacts, images: Mapping[str, str], current: str, desired: str) -> Change:
+        """Plan the load of an archive with `images`, which changes the id of the tag from `current` to `desired`."""
         is_staged = host[FileDigest(self._remote)] == Found(self.sha256)  # an upload replaces whatever else is there
         uploads = () if is_staged else (Upload(self.file, self.sha256, self._remote),)
         summary = f"{'upload and load' if uploads else 'load'} {self.file.name}"
@@ -215,13 +223,16 @@ class Image(FactStep):
         if others := images.keys() - {familiar(self.tag)}:
             summary += f"; it also contains {', '.join(sorted(others))}"
         diff = before_after({self.tag: (current or "no such image", desired)})
-        change = Change(summary, diff, actions=("load",), uploads=uploads)
+        return Change(summary, diff, actions=("load",), uploads=uploads)
+
+    def _replaced_tags(self, host: HostFacts, images: Mapping[str, str], current: str) -> list[str]:
+        """Return the tags that the load takes away from other images of the host."""
         replaced = [familiar(self.tag)] if current else []
         for tag in self._other_tags:
             other = host.value(InspectedImage(tag))
             if other is not None and other.id != images[tag]:
                 replaced.append(tag)
-        return self.guard(change, replaced) if self.guard and replaced else change
+        return replaced
 
     def _plan_by_tag(self, host: HostFacts) -> Change | None:
         diff = before_after({self.tag: ("no such image", "present")})
@@ -257,9 +268,10 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     """
 
     def of_host(host: HostParameters) -> list[Step]:
+        declared = steps(host) if callable(steps) else steps
         return [
             replace(step, without_archive=True) if isinstance(step, Image) and not step.has_archive else step
-            for step in (steps(host) if callable(steps) else steps)
+            for step in declared
         ]
 
     if hosts and not hosts.managed():  # no archive is needed
