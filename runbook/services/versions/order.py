@@ -203,22 +203,28 @@ class UpgradeOrder:
 
     def _refusals(self, inventory: Inventory, target: str, upgrades: bool) -> Iterator[tuple[str, Refusal]]:
         """Yield what keeps a daemon from running `target`. Silent hosts count only if that `upgrades` the daemon."""
-        for name, reason in inventory.silent.items() if upgrades else ():
-            hint = "start the host; if it is lost for good, remove it first (change_members)"
-            yield name, Refusal(f"its versions cannot be read: {reason}", hint)
-        for host, role, versions in inventory.of(self._component) if upgrades else ():
-            if host.read_only and not versions.in_effect(role):
-                cause = f"it is read-only, and no package shows the version of its {role}"
-                yield host.name, Refusal(cause, f"upgrade this cluster by other means ({GUIDE})")
+        if upgrades:
+            yield from self._unknown_versions(inventory)
         for name, refusal in hop_refusals(inventory, self._component, target):
             # In the middle of an upgrade, a host that has not had its turn may start beside those that have.
             if target == self._desired or inventory.hosts[name].installed.get(self._component) != self._desired:
                 yield name, refusal
         if self.role == "marathon":
             yield from _too_old_for_marathon(inventory, target)
-            yield from _waiting(inventory, self.role) if upgrades else ()
+            if upgrades:
+                yield from _waiting(inventory, self.role)
         else:
             yield from _waiting(inventory, self.role, target)
+
+    def _unknown_versions(self, inventory: Inventory) -> Iterator[tuple[str, Refusal]]:
+        """Yield a refusal for each host whose version cannot be determined."""
+        for name, reason in inventory.silent.items():
+            hint = "start the host; if it is lost for good, remove it first (change_members)"
+            yield name, Refusal(f"its versions cannot be read: {reason}", hint)
+        for host, role, versions in inventory.of(self._component):
+            if host.read_only and not versions.in_effect(role):
+                cause = f"it is read-only, and no package shows the version of its {role}"
+                yield host.name, Refusal(cause, f"upgrade this cluster by other means ({GUIDE})")
 
 
 def review_route(hosts: Hosts, role: Role) -> Inventory:

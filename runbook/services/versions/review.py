@@ -177,26 +177,8 @@ def _refusals(
 ) -> Iterator[tuple[Component, Refusal]]:
     versions = own.hosts[host.name]
     for component in _packaged(host):
-        if component in survey.refusals:
-            yield component, survey.refusals[component]
-        if component in survey.refusals or component in survey.unpackaged:
-            continue
-        package, _ = package_of(site, component)
-        installed = versions.installed.get(component, "")
-        target = _target(site, component, survey)
-        if not target:
-            if survey.newest_docker:
-                yield component, unknown_newest(package, survey.newest_docker)
-            continue
-        refusals = [refusal for _, refusal in hop_refusals(own, component, target)]
-        if target != UNREADABLE:
-            refusals += filter(None, [unfit(site, host, component, target)])
-        if component is Component.DOCKER and installed:
-            hop = Hop(component, installed, target)
-            # Only the step of the package reads the settings of Docker. It refuses a driver that they must name.
-            driver, d_type = survey.storage
-            refusals += filter(None, [lost_storage(hop, driver, is_set=True, d_type=d_type)])
-        yield from ((component, refusal) for refusal in refusals)
+        for refusal in _package_refusals(site, host, survey, own, component):
+            yield component, refusal
     is_proved = survey.has_slave and Component.MESOS not in survey.installs(site, host)
     if lacks_cgroups(site, host.roles, versions) and not is_proved:
         yield Component.MESOS, CGROUP_V2
@@ -206,8 +188,32 @@ def _refusals(
             (Component.ZOOKEEPER, version) for version in (site.zookeeper.version, _jar(site, survey)) if version
         ]
     for component, version in others:
-        if refusal := unsupported(component, version):
-            yield component, refusal
+        if lack_of_support := unsupported(component, version):
+            yield component, lack_of_support
+
+
+def _package_refusals(
+    site: Site, host: HostParameters, survey: VersionSurvey, own: Inventory, component: Component
+) -> list[Refusal]:
+    """Return what keeps a host from getting the desired package of a component."""
+    if component in survey.refusals:
+        return [survey.refusals[component]]
+    if component in survey.unpackaged:
+        return []
+    package, _ = package_of(site, component)
+    installed = own.hosts[host.name].installed.get(component, "")
+    target = _target(site, component, survey)
+    if not target:
+        return [unknown_newest(package, survey.newest_docker)] if survey.newest_docker else []
+    refusals: list[Refusal | None] = [refusal for _, refusal in hop_refusals(own, component, target)]
+    if target != UNREADABLE:
+        refusals.append(unfit(site, host, component, target))
+    if component is Component.DOCKER and installed:
+        hop = Hop(component, installed, target)
+        # Only the step of the package reads the settings of Docker. It refuses a driver that they must name.
+        driver, d_type = survey.storage
+        refusals.append(lost_storage(hop, driver, is_set=True, d_type=d_type))
+    return [refusal for refusal in refusals if refusal]
 
 
 def unfit(site: Site, host: HostParameters, component: Component, version: str) -> Refusal | None:

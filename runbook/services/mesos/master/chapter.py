@@ -108,31 +108,46 @@ class MesosMasters(MesosChapter):
         return self._roll()
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
-        leaderless = False
-        try:
-            leaderless = poll(
-                lambda: MasterEnsemble.ask(self.site, self.members),
-                until=lambda ensemble: not ensemble.may_be_electing,
-                seconds=FAILOVER if self.mode is Mode.APPLY else 0.0,
-            ).leaderless
-        except RunbookError as error:
-            display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
+        start_steps = partial(self._start_steps, leaderless=self._stays_leaderless(), upgrade=upgrade)
         return self.members.rolling(
-            self._by_host(partial(self._start_steps, leaderless=leaderless, upgrade=upgrade)),
-            until=lambda host: MasterEnsemble.ask(self.site).is_back(host.name),
-            order=lambda hosts: MasterEnsemble.ask(self.site, self.members).order(hosts),
+            self._by_host(start_steps),
+            order=self._leader_last,
+            until=self._has_replica_online,
             name="service mesos-master start",
         )
 
+    def _stays_leaderless(self) -> bool:
+        """Return whether no master leads, so that there is no quorum to lose. `apply` first waits for an election."""
+        try:
+            ensemble = poll(
+                lambda: MasterEnsemble.ask(self.site, self.members),
+                until=lambda ensemble: not ensemble.may_be_electing,
+                seconds=FAILOVER if self.mode is Mode.APPLY else 0.0,
+            )
+            return ensemble.leaderless
+        except RunbookError as error:
+            display(replace(unavailable(self.mode, error), caption="the current leader, which is restarted last"))
+            return False
+
+    def _leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        """Return the stopped masters, then the standbys, then the leader, so that there is only one election."""
+        return MasterEnsemble.ask(self.site, self.members).order(hosts)
+
+    def _has_replica_online(self, host: HostParameters) -> CheckOutcome:
+        return MasterEnsemble.ask(self.site).is_back(host.name)
+
     def _start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
+        """Return the steps of one master. Its `MasterGuard` allows a stop only while the others are a quorum."""
         site = self.site.on(host)
         configures = upgrade or self.mode is Mode.PLAN  # a plan includes restarts for pending packages and settings
-        can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
-        return (
-            *([OwnUnit(flags.source)] if upgrade else []),
-            *(install(site, UpgradeOrder(site, "mesos_master", self.members, can_spare)) if configures else ()),
-            *steps.master_start(site, host, flags, hosts=self.members, leaderless=leaderless, configures=configures),
-        )
+        installation: list[Step] = []
+        if upgrade:
+            installation.append(OwnUnit(flags.source))
+        if configures:
+            can_spare = MasterGuard(site, lambda *_: (), self.members, leaderless)  # the settings follow the package
+            installation += install(site, UpgradeOrder(site, "mesos_master", self.members, can_spare))
+        start = steps.master_start(site, host, flags, hosts=self.members, leaderless=leaderless, configures=configures)
+        return (*installation, *start)
 
     @section("2.2.7 files", "Log files")
     def log_files(self) -> Table:

@@ -260,36 +260,58 @@ class MasterEnsemble:
         if elected := self.elected_elsewhere:
             return self._in_other_election(elected)
         view = self.views[host]
-        if not isinstance(view, MasterView):
-            return self._can_start(host) if self.presence(host) is Presence.ABSENT else self._undecided([host])
-        if view.quorum not in (None, self.quorum) and not is_one_step(view.quorum or 0, self.quorum):
-            text = f"{host} runs with quorum {view.quorum}: Mesos cannot change it to {self.quorum} by a restart"
-            return replace(self._outcome(False, text, "plan section 2.2.3, which explains the way"), final=True)
-        if (view.quorum or 0) > self.quorum and not (fits := self._fits(host, self.quorum, "restarts")).holds:
-            return fits
+        if isinstance(view, MasterView):
+            return self._can_restart(host, view, leaderless)
+        if self.presence(host) is Presence.ABSENT:
+            return self._can_start(host)
+        return self._undecided([host])
+
+    def _can_restart(self, host: str, view: MasterView, was_leaderless: bool) -> CheckOutcome:
+        if view.quorum is not None and view.quorum != self.quorum:
+            if not is_one_step(view.quorum, self.quorum):
+                text = f"{host} runs with quorum {view.quorum}: Mesos cannot change it to {self.quorum} by a restart"
+                return replace(self._outcome(False, text, "plan section 2.2.3, which explains the way"), final=True)
+            if view.quorum > self.quorum:  # a smaller quorum allows fewer masters
+                fits = self._fits(host, self.quorum, "restarts")
+                if not fits.holds:
+                    return fits
         if len(self.views) == 1 and not self.strangers:
             return self._outcome(True, f"{host} is the only master: no master leads while it restarts")
         leader = self.leader
         if leader is None:
-            if leaderless and self.leaderless:
-                return self._outcome(True, "no master leads, so there is no quorum to lose")
-            if unknown := self.unknown:
-                return self._undecided(unknown)
-            outcome = self.led()
-            return self._outcome(False, outcome.text or "no master leads", outcome.hint)
+            return self._can_restart_without_leader(was_leaderless)
+        return self._others_keep_quorum(host, view, leader)
+
+    def _can_restart_without_leader(self, was_leaderless: bool) -> CheckOutcome:
+        if was_leaderless and self.leaderless:
+            return self._outcome(True, "no master leads, so there is no quorum to lose")
+        if unknown := self.unknown:
+            return self._undecided(unknown)
+        outcome = self.led()
+        return self._outcome(False, outcome.text or "no master leads", outcome.hint)
+
+    def _others_keep_quorum(self, host: str, view: MasterView, leader: str) -> CheckOutcome:
+        """Check that the leader can write without `host`, or that a change of the quorum leaves no other way."""
         # The leader uses the quorum with which it was started, even if the parameters have changed since.
         needed = self.answering[leader].quorum or self.quorum
         remaining = self._replicas_besides(host)
-        if self.quorum <= remaining < needed and remaining == len(self.views) - 1 and not self.strangers:
+        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
+        if remaining >= needed:
+            return self._outcome(True, text, _START_OTHERS)
+
+        all_declared_vote = remaining == len(self.views) - 1 and not self.strangers
+        if all_declared_vote and remaining >= self.quorum:
             # 'Decreasing the quorum size': once the removed masters are gone, the old quorum needs all remaining ones.
             return self._outcome(True, f"the quorum decreases: writes to the registry wait while {host} restarts")
-        own = view.quorum or self.quorum
-        all_vote = remaining == len(self.answering) - 1 and not (self.unknown or self.strangers)
-        if own < needed == self.quorum and 2 * own - 2 == remaining < needed and all_vote:
+
+        own_quorum = view.quorum or self.quorum
+        lags_behind_leader = own_quorum < self.quorum and needed == self.quorum
+        allows_no_more_masters = remaining + 1 == 2 * own_quorum - 1
+        all_running_vote = remaining == len(self.answering) - 1 and not (self.unknown or self.strangers)
+        if lags_behind_leader and allows_no_more_masters and all_running_vote:
             # The leader has the new quorum already, and no master may start while this one has the old one.
             return self._outcome(True, f"the quorum increases: writes to the registry wait while {host} restarts")
-        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
-        return self._outcome(remaining >= needed, text, _START_OTHERS)
+        return self._outcome(False, text, _START_OTHERS)
 
     def can_stop(self, host: str) -> CheckOutcome:
         """Check that the master on `host` may be stopped for good: the others have the quorum with which they run."""

@@ -81,17 +81,19 @@ class MasterGuard:
 
 def before_stop_of_master(site: Site | None, host: str, change: Change) -> Sequence[Precondition]:
     """Return what must hold before the master on `host` is stopped for good, whatever the roles of the host."""
-
-    def can_stop() -> CheckOutcome:
-        if site is None:
-            return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
-        ensemble = MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host])
-        return with_votes(site, ensemble).can_stop(host)
-
-    claim = f"the other masters keep their quorum without {host}"
     if "stop" not in change.actions:
         return []
-    return [*(before_interruption(site, change) if site else ()), Precondition(claim, can_stop)]
+    keeps_quorum = Precondition(f"the other masters keep their quorum without {host}", partial(_can_stop, site, host))
+    if site is None:
+        return [keeps_quorum]
+    return [*before_interruption(site, change), keeps_quorum]
+
+
+def _can_stop(site: Site | None, host: str) -> CheckOutcome:
+    if site is None:
+        return CheckOutcome(False, "the other masters are unknown", hint="pass the site to the step", final=True)
+    ensemble = MasterEnsemble.ask(site, also=[other for other in site.hosts if other.name == host])
+    return with_votes(site, ensemble).can_stop(host)
 
 
 def require_quorum_of_read_only(site: Site) -> None:

@@ -98,11 +98,17 @@ class Quorum(File):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         change = super().plan_on(host, pending)
         written = re.sub("[^0-9]", "", (text_of(host, self.path) or "")[:20])
-        desired, before = int(self._bytes), self.in_force or written
-        if not before or int(before) == desired or not has_replica(host, self.work_dir):
+        desired = int(self._bytes)
+        before = self.in_force or written
+        if not before or int(before) == desired:
             return change
+        if not has_replica(host, self.work_dir):  # there is no log that another quorum could corrupt
+            return change
+        # This refuses an unsupported change, also if the file has it already.
         consequence = quorum_consequence(int(before), desired)
-        return change and replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM)
+        if change is None:
+            return None
+        return replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM)
 
 
 @dataclass(frozen=True)
@@ -116,18 +122,31 @@ class MasterService(ConfiguredDaemon):
     work_dir: str = field(default="", kw_only=True)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        flags, step = Flags.read(self.flags, host), self
-        running = (flags.value("quorum") or "") if flags.launch.process else ""
-        # The guard refuses any other change of the quorum.
-        if self.running and self.gate is None and running.isdecimal() and is_one_step(int(running), self.quorum):
-            step = replace(self, gate=QUORUM, consequence=quorum_consequence(int(running), self.quorum))
-        if running.isdecimal() and int(running) != self.quorum:
-            step = replace(step, irreversible=_NEW_QUORUM)
-        is_moved = flags.running_value("work_dir") not in (None, self.work_dir)
-        if is_moved and flags.next_value("work_dir") == self.work_dir and has_replica(host, self.work_dir):
-            step = replace(step, flags=replace(self.flags, judged=self.flags.judged | {"work_dir"}))
-            step = replace(step, irreversible=_MOVED_LOG)
+        flags = Flags.read(self.flags, host)
+        step = self._with_quorum_gate(flags)
+        if self._follows_moved_log(host, flags):
+            source = replace(self.flags, judged=self.flags.judged | {"work_dir"})
+            step = replace(step, flags=source, irreversible=_MOVED_LOG)
         return super(MasterService, step).plan_on(host, pending)
+
+    def _with_quorum_gate(self, flags: Flags) -> MasterService:
+        """Return this step, gated and irreversible if the master runs with another quorum."""
+        if not flags.launch.process:
+            return self
+        value = flags.value("quorum") or ""
+        if not value.isdecimal() or int(value) == self.quorum:
+            return self
+        step = replace(self, irreversible=_NEW_QUORUM)
+        # The guard refuses any other change of the quorum.
+        if self.running and self.gate is None and is_one_step(int(value), self.quorum):
+            return replace(step, gate=QUORUM, consequence=quorum_consequence(int(value), self.quorum))
+        return step
+
+    def _follows_moved_log(self, host: HostFacts, flags: Flags) -> bool:
+        """Return whether a restart takes the master to a new work_dir that has a replica of the log."""
+        if flags.running_value("work_dir") in (None, self.work_dir):
+            return False
+        return flags.next_value("work_dir") == self.work_dir and has_replica(host, self.work_dir)
 
 
 @dataclass(frozen=True)

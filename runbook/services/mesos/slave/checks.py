@@ -93,17 +93,22 @@ class Registrations:
         inactive = [host for host in hosts if host in self.slaves and not self.slaves[host].active]
         lost = [host for host in inactive if not self.is_deactivated(host)]
         deactivated = [host for host in inactive if self.is_deactivated(host) and not or_deactivated]
-        problems = [f"{', '.join(missing)}: not registered"] if missing else []
-        problems += [f"{', '.join(lost)}: does not answer the leader"] if lost else []
-        problems += [f"{', '.join(deactivated)}: deactivated, so it receives no tasks"] if deactivated else []
+        hosts_by_problem = {
+            "not registered": missing,
+            "does not answer the leader": lost,
+            "deactivated, so it receives no tasks": deactivated,
+        }
+        problems = [f"{', '.join(names)}: {problem}" for problem, names in hosts_by_problem.items() if names]
         leader = address_of(self.cluster.leader or "")
-        text = "; ".join(problems) or f"{plural(len(hosts), 'slave is', 'slaves are')} registered with {leader}"
         hint = (
             "read the log of the slave (section 3.2); check that it and the leader reach each other's address and port"
         )
-        if deactivated and not (missing or lost):
+        if not problems:
+            text = f"{plural(len(hosts), 'slave is', 'slaves are')} registered with {leader}"
+            return CheckOutcome(True, text, hint=hint)
+        if not missing and not lost:
             hint = "when its maintenance is over, run the operation return_slaves"
-        return CheckOutcome(not problems, text, self.table(hosts).shown if problems else None, hint)
+        return CheckOutcome(False, "; ".join(problems), self.table(hosts).shown, hint)
 
     def table(self, hosts: Sequence[str] | None = None) -> Table:
         """Return the slaves on `hosts` (host names; default: all), with a column for each amount.
@@ -145,7 +150,7 @@ def _row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
     parts = dict(zip(_PARTS, (slave.resources, slave.used_resources, slave.free), strict=True))
     return {
         **{heading: parts[part].amount(name) for heading, (name, part) in _AMOUNTS.items()},
-        "state": "deactivated" if slave.deactivated else "active" if slave.active else "lost",
+        "state": _state_of(slave),
         "slave id": slave.id,
         "CPUs": " / ".join(f"{part.cpus:.4g}" for part in parts.values()),
         "memory": " / ".join(f"{part.mem / 1024:.4g}" for part in parts.values()),
@@ -157,6 +162,12 @@ def _row(slave: SlaveRecord, tasks: int) -> dict[str, Any]:
         "attributes": attributes_text(slave),
         "version": slave.version,
     }
+
+
+def _state_of(slave: SlaveRecord) -> str:
+    if slave.deactivated:
+        return "deactivated"
+    return "active" if slave.active else "lost"
 
 
 def registration(hosts: Hosts, *, or_deactivated: bool = False) -> CheckOutcome:
