@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -176,26 +176,34 @@ class MarathonChapter(ChapterWithApps):
             display(self.check(restore_guard.CLAIM, lambda: outcome, deadline=0, required=True))
 
     def _roll(self, upgrade: bool = False) -> ApplyResult:
-        def by_host(start: Callable[[HostParameters, Flags], Sequence[Step]]) -> Callable[..., Sequence[Step]]:
-            masters = mesos_flags(MASTER, self.site)
-            return steps_by_host(steps.flag_source(self.site), self.members, start, {"mesos_master": masters})
-
-        awaiting = awaiting_mesos(self.members)
-        if self.mode is Mode.APPLY and (stalled := stalls.stalled_hosts(self.members)):
-            # Not as a rolling change: while one of them is left, no restarted instance may find a leader.
-            self.members.only(*stalled).apply(
-                by_host(self._start_steps), name="restart stalled instances", confirms=False
-            )
+        start_steps = partial(self._start_steps, upgrade=upgrade, awaiting=awaiting_mesos(self.members))
+        if self.mode is Mode.APPLY:
+            self._restart_stalled()
         return self.members.rolling(
-            by_host(lambda host, flags: self._start_steps(host, flags, upgrade, host.name in awaiting)),
-            deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
+            self._by_host(start_steps),
+            order=self._leader_last,
             before=self._may_start,
             until=lambda host: self._restarted().is_back(host.name),
             all_well=lambda hosts: self._restarted().are_back(hosts),
-            order=lambda hosts: self._instances().order(hosts),
             name="service marathon start",
+            deadline=UPLOAD_DEADLINE if upgrade else DEADLINE,
             patience=90.0,
         )
+
+    def _restart_stalled(self) -> None:
+        """Restart all stalled instances at once: while one of them is left, no restarted instance may find a leader."""
+        if stalled := stalls.stalled_hosts(self.members):
+            hosts = self.members.only(*stalled)
+            hosts.apply(self._by_host(self._start_steps), name="restart stalled instances", confirms=False)
+
+    def _by_host(
+        self, start: Callable[[HostParameters, Flags], Sequence[Step]]
+    ) -> Callable[[HostParameters], Sequence[Step]]:
+        masters = mesos_flags(MASTER, self.site)
+        return steps_by_host(steps.flag_source(self.site), self.members, start, {"mesos_master": masters})
+
+    def _leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
+        return self._instances().order(hosts)
 
     def _may_start(self, host: HostParameters) -> CheckOutcome:
         return can_spare(self.members, host, self._restarted())
@@ -428,12 +436,16 @@ class MarathonChapter(ChapterWithApps):
         return CheckOutcome(True, "it is a standby, or the last instance")
 
     def _start_steps(
-        self, host: HostParameters, flags: Flags, upgrade: bool = False, awaits_mesos: bool = False
+        self, host: HostParameters, flags: Flags, upgrade: bool = False, awaiting: Collection[str] = ()
     ) -> Sequence[Step]:
-        # a plan must foresee the files and the start of a package that is not installed yet
-        planned = (self._package(host),) if upgrade or self.mode is Mode.PLAN else ()
-        start = steps.start_steps(self.site, host, flags, self.members, awaits_mesos=awaits_mesos)
-        return *([OwnUnit(flags.source)] if upgrade else []), *planned, *start
+        """Return the steps of one instance. `awaiting`: the hosts whose package of Mesos is still to be replaced."""
+        installation: list[Step] = []
+        if upgrade:
+            installation.append(OwnUnit(flags.source))
+        if upgrade or self.mode is Mode.PLAN:  # a plan foresees the files and the start of a pending package
+            installation.append(self._package(host))
+        start = steps.start_steps(self.site, host, flags, self.members, awaits_mesos=host.name in awaiting)
+        return (*installation, *start)
 
     def _deploy(self, app: App) -> ApplyResult:
         is_hello = app["id"] == app_id(HELLO) and app_chapters.is_demonstration(HELLO, app)

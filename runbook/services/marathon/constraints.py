@@ -82,7 +82,7 @@ class Constraint(NamedTuple):
             case "MAX_PER" if value.isdigit() and groups[here] >= int(value):
                 return f"{here} has {plural(groups[here], 'task')} already"
             case "GROUP_BY" if here in groups:
-                if len(groups) < (int(value) if value.isdigit() else 0):
+                if value.isdigit() and len(groups) < int(value):
                     return f"only {len(groups)} of {value} groups have tasks, and {here} is one of them"
                 if groups[here] > min(groups.values()):
                     return f"{here} has {plural(groups[here], 'task')}, another group {min(groups.values())}"

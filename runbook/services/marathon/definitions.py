@@ -237,7 +237,8 @@ def _compare_objects(field: str, current: App, desired: App) -> Iterator[AppDiff
         return
     has_free_keys = field in ("env", "labels", "secrets") or field.endswith((".labels", ".options"))
     is_replaced = has_free_keys or field.startswith(_REPLACED)
-    for name in sorted(desired | current if is_replaced else desired):
+    compared = desired | current if is_replaced else desired
+    for name in sorted(compared):
         old, new = current.get(name), desired.get(name)
         if not has_free_keys and _is_satisfied(field, name, old, new):
             continue
@@ -313,12 +314,32 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
     fields = {difference.top_field for difference in found} - {TASKS}
     if fields == {"instances"}:  # a whole definition may restart tasks, if it differs in what is not compared
         return {"id": app_id(desired["id"]), "instances": desired["instances"]}
+    reset = _fields_to_reset(desired, fields, found)
+    _refuse_removals(desired, reset)
+    body = body_of({**reset, **desired})
+    if uris := body.pop("uris", None):  # a PUT would extract every file, and a POST only the archives
+        if "fetch" in fields:
+            body["fetch"] = [{"uri": uri, "extract": uri.endswith(_ARCHIVES)} for uri in uris]
+    elif uris is not None:
+        body["fetch"] = []
+    return body
+
+
+def _fields_to_reset(desired: App, fields: set[str], differences: Iterable[AppDifference]) -> App:
+    """Return the default of each of the differing `fields` that `desired` omits; None if it has no default."""
     given = {"fetch" if name == "uris" else name for name, value in desired.items() if value is not None}
     reset = {name: _OMITTED[name] for name in fields - given if name in _OMITTED}
-    if not any(difference.field == "container" and difference.desired is None for difference in found):
+    drops_container = any(difference.field == "container" and difference.desired is None for difference in differences)
+    if not drops_container:
         reset.pop("container", None)  # from 1.5 on, Marathon derives one from the network fields
-    if "networks" in fields and not given & {"networks", "ipAddress"} and not docker_of(desired).get("network"):
+    omits_networks = "networks" in fields and given.isdisjoint({"networks", "ipAddress"})
+    if omits_networks and not docker_of(desired).get("network"):
         reset["networks"] = [{"mode": "host"}]  # from 1.5 on, an update keeps the networks; earlier ones ignore this
+    return reset
+
+
+def _refuse_removals(desired: App, reset: App) -> None:
+    """Raise AppInvalid if a field would have to be removed."""
     if stuck := sorted(name for name, value in reset.items() if value is None):
         # `cmd.orElse(app.cmd)`, `args.orElse(app.args)`, …: AppUpdate.scala, AppConversion.scala
         raise AppInvalid(
@@ -327,13 +348,6 @@ def update_of(desired: App, found: Iterable[AppDifference]) -> App:
             "keep it in the definition; or delete the app, then create it: that ends its tasks and destroys its "
             "persistent volumes",
         )
-    body = body_of({**reset, **desired})
-    if uris := body.pop("uris", None):  # a PUT would extract every file, and a POST only the archives
-        if "fetch" in fields:
-            body["fetch"] = [{"uri": uri, "extract": uri.endswith(_ARCHIVES)} for uri in uris]
-    elif uris is not None:
-        body["fetch"] = []
-    return body
 
 
 def body_of(app: App) -> App:
@@ -369,8 +383,11 @@ def _resolved(value: Any, names: Collection[str]) -> Any:
 
 
 def _has_secret(value: Any) -> bool:
-    items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return isinstance(value, Secret) or any(map(_has_secret, items))
+    if isinstance(value, dict):
+        return any(map(_has_secret, value.values()))
+    if isinstance(value, list):
+        return any(map(_has_secret, value))
+    return isinstance(value, Secret)
 
 
 # fields that a version of Marathon does not have

@@ -84,7 +84,9 @@ class MySql(ChapterWithApps):
         CheckFailed if a prerequisite of 6.3 is not met; and ApplyFailed with the causes found in Marathon, Mesos and
         the log of an exited container.
         """
-        if "6.1" not in self._chapter_run.itinerary.called or "6.1" in self._chapter_run.itinerary.outside:
+        itinerary = self._chapter_run.itinerary
+        is_prepared = "6.1" in itinerary.called and "6.1" not in itinerary.outside
+        if not is_prepared:  # otherwise `prepare` has shown it
             self._show_refused_login()
         step = DeployedMySql(self.site, self._app(), self.hosts(), deadline=deadline)
         return step.run(self.mode, self.hosts().approval)

@@ -184,12 +184,17 @@ def unrequested_options(inspected: Mapping[str, Any], app: App) -> Iterator[tupl
     policy = (host.get("RestartPolicy") or {}).get("Name") or "no"
     if policy != "no" and "restart" not in requested:
         yield "restart", (policy, "no")
+    if requested.isdisjoint({"volume", "v"}):
+        yield from _unrequested_volumes(host.get("Binds") or (), app)
+
+
+def _unrequested_volumes(binds: Sequence[str], app: App) -> Iterator[tuple[str, tuple[str, str]]]:
     volumes = {str(volume.get("hostPath")) for volume in volumes_of(app)}
     # Mesos chooses the source of a relative, persistent or external volume.
     chosen = {item.get("containerPath") for item in volumes_of(app) if not item.get("hostPath", "").startswith("/")}
-    for bind in host.get("Binds") or ():
+    for bind in binds:
         outside, inside = bind.split(":")[:2]
-        if outside not in volumes and inside not in (SANDBOX, *chosen) and not {"volume", "v"} & requested:
+        if outside not in volumes and inside not in (SANDBOX, *chosen):
             yield f"volume {outside}", (inside, "-")
 
 
@@ -228,11 +233,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     table = table[list(filter(None, columns))]
     errors = {client.name: client.answer for client in clients if isinstance(client.answer, RunbookError)}
     if errors:
-        text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
-        hint = next((error.hint for error in errors.values() if error.hint), None)
-        silent = [error for error in errors.values() if isinstance(error, NOT_ANSWERING)]
-        refused = any(isinstance(error, LoginRefused) for error in errors.values())
-        return CheckOutcome(False, text, table, hint, final=refused, evaluated=len(silent) < len(clients))
+        return _failed_clients(errors, len(clients), table)
     catalogs = [(client, client.answer) for client in clients if isinstance(client.answer, MySqlCatalog)]
     if any(UNFINISHED in catalog.databases for _, catalog in catalogs):
         text = f"MySQL is half restored: a restore has not finished the items in {UNFINISHED}.items"
@@ -256,6 +257,15 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
         f"{len(clients)} clients log in and see {database or 'their databases'} on {catalogs[0][1].version}",
         table,
     )
+
+
+def _failed_clients(errors: Mapping[str, RunbookError], asked: int, table: pd.DataFrame) -> CheckOutcome:
+    """Return the outcome for the errors of some clients. It is not evaluated if none of the `asked` got an answer."""
+    text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
+    hint = next((error.hint for error in errors.values() if error.hint), None)
+    silent = [error for error in errors.values() if isinstance(error, NOT_ANSWERING)]
+    refused = any(isinstance(error, LoginRefused) for error in errors.values())
+    return CheckOutcome(False, text, table, hint, final=refused, evaluated=len(silent) < asked)
 
 
 # whether the data outlives its container

@@ -37,7 +37,9 @@ class DeployedMySql(DeployedApp):
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         current, _ = state
         change = super().plan(state)
-        return self._creation(change) if change and current is None else change
+        if change is not None and current is None:
+            return self._gate_creation(change)
+        return change
 
     def transition(self, current: App) -> AppTransition:
         """Without a volume, the data is in the container: the first volume leaves it behind."""
@@ -53,14 +55,16 @@ class DeployedMySql(DeployedApp):
         return conditions
 
     def _has_passwords(self) -> CheckOutcome:
-        host, directory = self.hosts.reading(data_host(self.site).name), secrets_directory(self.site)
+        host = self.hosts.reading(data_host(self.site).name)
+        directory = secrets_directory(self.site)
         for name in password_variables(self.site.mysql):
             if host.value(PathStatus(f"{directory}/{name}")) is None:
                 hint = "set improvements.mysql_password_files to false, or remove `read_only` of the host"
                 return CheckOutcome(False, f"{host.name}: {directory}/{name} is missing", hint=hint, final=True)
         return CheckOutcome(True, f"they are in {directory}")
 
-    def _creation(self, change: Change) -> Change:
+    def _gate_creation(self, change: Change) -> Change:
+        """Add the gate `move-app-data` if another directory may have newer data."""
         if self.site.mysql.volume is None:
             return change
         target = DataPlace(data_host(self.site).name, self.site.mysql.volume)

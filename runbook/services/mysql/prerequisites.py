@@ -153,24 +153,33 @@ class Prerequisites:
             for severity in (Severity.PROBLEM, Severity.UNKNOWN, Severity.WARNING)
         )
         if problems:
-            text = "; ".join(f"{finding.subject}: {finding.cause}" for finding in problems)
-            hint = "; ".join(dict.fromkeys(finding.hint for finding in problems))
-            final = any(finding.subject not in TEMPORARY for finding in problems)
-            # The version of an image is known only once 6.1 has loaded it.
-            lasting = _OF_THE_DATA | ({"version"} if self.host.image else set())
-            blocks = any(finding.subject in lasting for finding in problems)
-            return CheckOutcome(False, text, table, hint, final=final, blocks=blocks)
+            return self._unmet(problems, table)
         if unknown:
-            # an error that covers several instances is long: keep only its beginning, which names the service
-            why = [e.message if len(e.message) < 100 else e.message.partition(": ")[0] for e in self.errors]
-            why = why or [finding.cause.removeprefix("unknown: ") for finding in unknown]
-            text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why)})"
-            hints = [error.hint for error in self.errors] + [finding.hint for finding in unknown]
-            hint = next(filter(None, hints), "run the chapters before this one")
-            return CheckOutcome(False, text, table, hint, evaluated=False)
-        names = ", ".join(finding.subject for finding in warnings)
-        text = f"nothing keeps it from starting on {self._host_name}{names and f'; warnings: {names}'}"
+            return self._not_evaluated(unknown, table)
+        text = f"nothing keeps it from starting on {self._host_name}"
+        if names := ", ".join(finding.subject for finding in warnings):
+            text += f"; warnings: {names}"
         return CheckOutcome(True, text, table)
+
+    def _unmet(self, problems: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
+        text = "; ".join(f"{finding.subject}: {finding.cause}" for finding in problems)
+        hint = "; ".join(dict.fromkeys(finding.hint for finding in problems))
+        final = any(finding.subject not in TEMPORARY for finding in problems)
+        lasting = set(_OF_THE_DATA)
+        if self.host.image:  # the version of an image is known only once 6.1 has loaded it
+            lasting.add("version")
+        blocks = any(finding.subject in lasting for finding in problems)
+        return CheckOutcome(False, text, table, hint, final=final, blocks=blocks)
+
+    def _not_evaluated(self, unknown: Sequence[Finding], table: pd.DataFrame) -> CheckOutcome:
+        # An error that covers several instances is long: keep only its beginning, which names the service.
+        why = [error.message if len(error.message) < 100 else error.message.partition(": ")[0] for error in self.errors]
+        if not why:
+            why = [finding.cause.removeprefix("unknown: ") for finding in unknown]
+        text = f"unknown: {', '.join(finding.subject for finding in unknown)} ({'; '.join(why)})"
+        hints = [error.hint for error in self.errors] + [finding.hint for finding in unknown]
+        hint = next(filter(None, hints), "run the chapters before this one")
+        return CheckOutcome(False, text, table, hint, evaluated=False)
 
     # one method per prerequisite
 

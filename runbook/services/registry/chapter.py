@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 
 import pandas as pd
@@ -107,20 +108,25 @@ class RegistryChapter(ChapterWithApps):
         """
         self._require_registry_left_out()
         trusts = self._trusts()
-        unused = dict(trusts)  # all hosts are read at once for the first plan, and each one again for a later plan
-        due: frozenset[str] = frozenset()
-        if self.mode is Mode.PLAN and not self._chapter_run.is_included:
-            selected = (trusts[host.name] for host in self.dockers.selected())
-            if not all(trust.judge(self.site, current, self._ca)[0] for current in selected):
-                due = due_apps(self.site)
-
-        def trust_steps(host: HostParameters) -> Sequence[Step]:
-            current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
-            # An operation that includes this section starts no app before it.
-            tasks = None if self._chapter_run.is_included else ExpectedTasks.on(self.site, host, due)
-            return steps.trust_steps(self.site.on(host), current, self.mode, self._ca, tasks=tasks)
-
+        trust_steps = partial(self._trust_steps, unused=dict(trusts), due=self._due_apps(trusts))
         return one_at_a_time(self.dockers.for_daemons(), trust_steps, trusts, "trust in the registry")
+
+    def _due_apps(self, trusts: Mapping[str, Trust]) -> frozenset[str]:
+        """Return the apps that earlier chapters will start, if this is a plan in which Docker may be restarted."""
+        if self.mode is not Mode.PLAN or self._chapter_run.is_included:
+            return frozenset()
+        for host in self.dockers.selected():
+            is_trusted, _ = trust.judge(self.site, trusts[host.name], self._ca)
+            if not is_trusted:
+                return due_apps(self.site)
+        return frozenset()
+
+    def _trust_steps(self, host: HostParameters, unused: dict[str, Trust], due: frozenset[str]) -> Sequence[Step]:
+        """Return the steps of one host. Its first plan takes its reading out of `unused`; a later one reads again."""
+        current = unused.pop(host.name, None) or self._trusts(host.name)[host.name]
+        # An operation that includes this section starts no app before it.
+        tasks = None if self._chapter_run.is_included else ExpectedTasks.on(self.site, host, due)
+        return steps.trust_steps(self.site.on(host), current, self.mode, self._ca, tasks=tasks)
 
     @section("7.2 trust", "The running Docker trusts the registry")
     def trusted(self) -> CheckResult:

@@ -226,7 +226,12 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
 
 
 def _disk_row(hosts: Hosts, disk: CheckOutcome) -> tuple[str, str, str]:
-    mark = "✓" if disk.holds else "✗" if disk.evaluated else "–"
+    if disk.holds:
+        mark = "✓"
+    elif disk.evaluated:
+        mark = "✗"
+    else:
+        mark = "–"
     return "on disk", hosts.site.having("registry")[0].name, f"{mark} {disk.text}"
 
 
@@ -407,7 +412,8 @@ def name_conflict(here: Hosts, tag: str, name: str, repository: str, version: st
             stored = registry.manifest(repository, version)
         except NotFound:
             return ""
-    if image and image not in (stored.digest, stored.config.digest if stored.config else ""):
+    config_digest = stored.config.digest if stored.config else ""
+    if image and image not in (stored.digest, config_digest):
         return f"{repository}:{version} in the registry differs from {tag} on {host}"
     return ""
 

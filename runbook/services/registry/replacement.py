@@ -199,24 +199,28 @@ class RegistryContainer(ServiceContainer):
             hint = f"repair that file; or, if {self._data_dir} has the images, remove the container with `docker rm -f`"
             raise StepFailed(settings.problem, hint)
         hint = f"copy it to the host (docker cp {settings.container}:{settings.file} .), and mount it in the container"
+        self._refuse_lost_files(inspected, settings, host, hint)
+        own = _unofficial_settings(settings)
+        if own and self._loses_file(inspected, settings, host):
+            message = f"{settings.file} of the current image sets {', '.join(own)}, which {self.image} may lack"
+            raise StepFailed(message, hint)
+
+    def _refuse_lost_files(
+        self, inspected: Mapping[str, Any], settings: RegistrySettings, host: HostFacts, hint: str
+    ) -> None:
+        """Raise StepFailed if the configuration, or a file that it names, exists only in the current container."""
         paths = {keys: str(settings.value(*keys) or "") for keys in _FILE_SETTINGS}
         inside = tuple(path for path in (settings.file, *paths.values()) if path and settings.mount_of(path) is None)
         edited = host.need(EditedPaths(inspected["Id"], inside)) if inside else frozenset()
         if settings.file in edited:
             raise StepFailed(f"{settings.file} was edited inside {settings.container}: a new one would lose it", hint)
         for keys, path in paths.items():
+            is_inside = path.startswith("/") and path in inside
             is_supplied = path.startswith(f"{FILES}/") and FILES in self.volumes
             is_lost = path in edited or self._gets_another_image(inspected, host)
-            if path.startswith("/") and settings.mount_of(path) is None and is_lost and not is_supplied:
+            if is_inside and is_lost and not is_supplied:
                 message = f"{path} ({'.'.join(keys)}) exists only inside {settings.container}: a new one would lose it"
                 raise StepFailed(message, hint.replace(settings.file, path))
-        own = sorted(settings.configured.keys() - {"version", "log", "health", *_OFFICIAL})
-        for section, usual in _OFFICIAL.items():
-            if isinstance(content := settings.configured.get(section), dict):
-                own += [f"{section}.{key}" for key in sorted(content.keys() - usual)]
-        if own and self._loses_file(inspected, settings, host):
-            message = f"{settings.file} of the current image sets {', '.join(own)}, which {self.image} may lack"
-            raise StepFailed(message, hint)
 
     def _with_images(self, change: Change, settings: RegistrySettings, host: HostFacts) -> Change:
         """Return a replacement that is known to serve the same images. Raises StepFailed otherwise."""
@@ -240,3 +244,13 @@ class RegistryContainer(ServiceContainer):
             content=compare_script(directory, target).encode() + (change.content or b""),
             consequence=f"{change.consequence}; {target} already has all images of {directory}",
         )
+
+
+def _unofficial_settings(settings: RegistrySettings) -> list[str]:
+    """Return the names of the settings that the configuration of the official image does not have."""
+    names = sorted(settings.configured.keys() - {"version", "log", "health", *_OFFICIAL})
+    for section, usual in _OFFICIAL.items():
+        content = settings.configured.get(section)
+        if isinstance(content, dict):
+            names += [f"{section}.{key}" for key in sorted(content.keys() - usual)]
+    return names

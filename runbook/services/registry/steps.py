@@ -317,26 +317,49 @@ def _insecure_registries(address: str, trust: Trust, *, insecure: bool) -> tuple
     """
     bom = version_numbers(trust.version) >= _BOM
     without_dropin = () if trust.added is None else (Absent(DROPIN),)
-    others = list(trust.added or ())
-    if insecure and others and same_host(others[-1], address) and not trusts((*trust.flags, *others), address):
-        others.pop()
-    if trust.flags:  # use the command line, and remove the key from daemon.json
-        entries = dict.fromkeys((*(trust.listed or ()), *others))
-        more = [entry for entry in entries if entry not in trust.flags and (insecure or entry != address)]
-        if insecure and not trusts((*trust.flags, *more), address):
-            more.append(address)
-        more.sort(key=lambda entry: entry == address)
-        dropin = (Directory(_DROPIN_DIRECTORY), File(DROPIN, dropin_content(trust.command, more)))
-        return JsonMembers(SETTINGS, {KEY: None}, bom=bom), *(dropin if more else without_dropin)
-    if not insecure and trust.listed is None and trust.reloads and trusts(trust.reported or (), address):
+    others = _kept_from_dropin(address, trust, insecure)
+    if not trust.flags:
+        return _list_in_settings(address, trust, others, insecure, bom), *without_dropin
+    # Docker does not start with the option in both places. So use the command line, and remove the key.
+    without_key = JsonMembers(SETTINGS, {KEY: None}, bom=bom)
+    if further := _further_flags(address, trust, others, insecure):
+        return without_key, Directory(_DROPIN_DIRECTORY), File(DROPIN, dropin_content(trust.command, further))
+    return without_key, *without_dropin
+
+
+def _kept_from_dropin(address: str, trust: Trust, insecure: bool) -> list[str]:
+    """Return the entries of the runbook's drop-in, without an earlier address that `address` replaces."""
+    entries = list(trust.added or ())
+    if not insecure or not entries:
+        return entries
+    has_moved = same_host(entries[-1], address) and not trusts((*trust.flags, *entries), address)
+    return entries[:-1] if has_moved else entries
+
+
+def _further_flags(address: str, trust: Trust, others: Sequence[str], insecure: bool) -> list[str]:
+    """Return the registries that the drop-in adds to Docker's command line, with `address` as the last."""
+    entries = dict.fromkeys((*(trust.listed or ()), *others))
+    further = [entry for entry in entries if entry not in trust.flags]
+    if not insecure:
+        return [entry for entry in further if entry != address]
+    if not trusts((*trust.flags, *further), address):
+        further.append(address)
+    return sorted(further, key=lambda entry: entry == address)
+
+
+def _list_in_settings(address: str, trust: Trust, others: Sequence[str], insecure: bool, bom: bool) -> Step:
+    """Return the step that adds `others` to the list in daemon.json, and adds or removes `address`."""
+    if insecure:
+        included = tuple(others)
+        if not trusts((*(trust.listed or ()), *others), address):
+            included += (address,)
+        return JsonMembers(SETTINGS, included={KEY: included}, excluded={KEY: ()}, bom=bom)
+    if trust.listed is None and trust.reloads and trusts(trust.reported or (), address):
         # The key was removed without a restart. A daemon that finds no key when it reloads keeps its list (moby,
         # daemon/reload.go: `if conf.IsValueSet("insecure-registries")`).
-        return JsonMembers(SETTINGS, {KEY: []}, bom=bom), *without_dropin
-    if insecure and not trusts((*(trust.listed or ()), *others), address):
-        others.append(address)
-    excluded = () if insecure else (address,)
-    included = tuple(entry for entry in others if entry not in excluded)
-    return JsonMembers(SETTINGS, included={KEY: included}, excluded={KEY: excluded}, bom=bom), *without_dropin
+        return JsonMembers(SETTINGS, {KEY: []}, bom=bom)
+    included = tuple(entry for entry in others if entry != address)
+    return JsonMembers(SETTINGS, included={KEY: included}, excluded={KEY: (address,)}, bom=bom)
 
 
 def dropin_content(command: str, entries: Iterable[str]) -> str:
@@ -408,7 +431,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if foreseen and self.foresees and is_configured_later and not workload.docker_runs:
             return self._after_first_start(host, pending).with_gate(docker_steps.RESTART, foreseen)
         step = self._gated_for(workload)
-        if self.tasks and self.foresees and (self.tasks.are_due or ANYTHING in pending):  # an upgrade replaces tasks
+        if self._expects_other_tasks(pending):
             step = replace(self, gate=docker_steps.RESTART, consequence=foreseen)
         change = PackagedDaemon.plan_on(step, host, pending)
         is_up = self.unit_on(host).sub != "auto-restart"  # between two crashes there is no process to signal
@@ -416,13 +439,19 @@ class DockerWithTrust(docker_steps.DockerUnit):
             return change
         if self.tasks:
             change = change.listing(self.tasks.others(workload).listing)
-        if change.actions != ("restart",) or not is_up or not self._can_reload(pending):
-            if foreseen and step.gate:
-                change = replace(change, foreseen_consequence=change.consequence.replace(step.consequence, foreseen))
-            if DROPIN in pending:
-                return docker.rewriting(DROPIN, change, self._is_own)
-            return docker.guarded(change, self._is_own)
-        return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
+        if change.actions == ("restart",) and is_up and self._can_reload(pending):
+            return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
+        if foreseen and step.gate:
+            change = replace(change, foreseen_consequence=change.consequence.replace(step.consequence, foreseen))
+        if DROPIN in pending:
+            return docker.rewriting(DROPIN, change, self._is_own)
+        return docker.guarded(change, self._is_own)
+
+    def _expects_other_tasks(self, pending: frozenset[str]) -> bool:
+        """Return whether this is a plan whose restart will meet other tasks than those that run now."""
+        if not self.tasks or not self.foresees:
+            return False
+        return self.tasks.are_due or ANYTHING in pending  # an upgrade replaces tasks
 
     def _after_first_start(self, host: HostFacts, pending: frozenset[str]) -> Change:
         """Return the change of a Docker that does not run yet. Only the running one shows whether it can reload."""

@@ -229,7 +229,12 @@ def table(site: Site, trusts_by_host: Mapping[str, Trust], ca: bytes = b"") -> T
 
 def _row(site: Site, trust: Trust, address: str, ca: bytes) -> tuple[str, str, str, str, str]:
     trusted, reason = judge(site, trust, ca)
-    mark = "✓" if trusted else "✗" if trust.installed or trust.problem else "–"
+    if trusted:
+        mark = "✓"
+    elif trust.installed or trust.problem:
+        mark = "✗"
+    else:
+        mark = "–"
     entries = [entry for entry in trust.effective if entry not in _LOOPBACK]
     if site.registry.security == "tls":
         places = [f"{CERTIFICATES}/{address}/ca.crt"] if trust.ca else []

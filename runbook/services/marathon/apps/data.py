@@ -123,16 +123,27 @@ class AppTransition:
         """Whether a task may run without the current data, now or when the app is next scaled up."""
         if self.desired is None:
             return False
-        if self.relocates or self._before.difference(self._new.volumes) or (self.ending and self._has_unknown_data):
+        loses_volume = bool(self._before.difference(self._new.volumes))
+        if self.relocates or loses_volume:
             return True
-        if self.starts and self.ending and any(volume.storage is Storage.ANONYMOUS for volume in self._before):
+        if self.ending and self._has_unknown_data:
             return True
+        has_anonymous_volume = any(volume.storage is Storage.ANONYMOUS for volume in self._before)
+        if has_anonymous_volume and self.starts and self.ending:  # a new container gets an empty one
+            return True
+        return self._may_leave_host
+
+    @property
+    def _may_leave_host(self) -> bool:
+        """Whether a task may start on another host than the one with its data."""
         target = self._new.tied_to
-        retied = target != self._old.tied_to
+        if target and self._hosts == {target}:
+            return False
+        is_retied = target != self._old.tied_to
         if any(volume.is_per_host for volume in self._before):
-            return (self.starts or retied) and not (target and self._hosts == {target})
-        persistent = any(volume.storage is Storage.PERSISTENT for volume in self._before)
-        return persistent and retied and bool(target) and self._hosts != {target}
+            return self.starts or is_retied
+        has_persistent_volume = any(volume.storage is Storage.PERSISTENT for volume in self._before)
+        return has_persistent_volume and is_retied and bool(target)
 
     @property
     def shares_data(self) -> bool:

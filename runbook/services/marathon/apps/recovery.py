@@ -145,19 +145,23 @@ class CrashDrill:
             places = (f"{task.id} on {task_place(task, self.names)}" for task in new)
             parts.append(f"Marathon started {', '.join(places)}")
         parts.append(f"{running} of {desired} running")
-        holds = crashed not in after and bool(new) and all(task.runs for task in new) and running >= desired
-        rows = [
-            (
-                name,
-                task_place(task, self.names),
-                before[name].state if name in before else "",
-                after[name].state if name in after else "✗ crashed" if name == crashed else "– gone",
-            )
-            for name, task in (before | after).items()
-        ]
-        table = pd.DataFrame(rows, columns=["task", "host:port", "before", "after"])
+        is_replaced = bool(new) and all(task.runs for task in new)
+        holds = crashed not in after and is_replaced and running >= desired
         hint = "check Marathon's queue: the delay before the next attempt grows with each failure"
-        return CheckOutcome(holds, "; ".join(parts), table, None if holds else hint)
+        return CheckOutcome(holds, "; ".join(parts), self._comparison(before, after), None if holds else hint)
+
+    def _comparison(self, before: dict[str, MarathonTask], after: dict[str, MarathonTask]) -> pd.DataFrame:
+        rows = []
+        for name, task in (before | after).items():
+            earlier = before[name].state if name in before else ""
+            if name in after:
+                now: str = task.state
+            elif name == self.task["id"]:
+                now = "✗ crashed"
+            else:
+                now = "– gone"
+            rows.append((name, task_place(task, self.names), earlier, now))
+        return pd.DataFrame(rows, columns=["task", "host:port", "before", "after"])
 
 
 # Subshells have the same command line and environment as the task's shell. The task's shell is the one whose parent has
@@ -279,24 +283,13 @@ def _lost_tasks(
 ) -> list[LostTask]:
     """Return the tasks of lost hosts, in the order of their loss: from Mesos' state, the last failures of apps, and
     Marathon's tasks."""
-    slaves = {slave.id: names.get(slave.hostname, slave.hostname) for slave in state.slaves}
     failures = [
         {**failure, "host": names.get(failure["host"], failure["host"])}
         for app in apps
         if (failure := app.get("lastTaskFailure"))
     ]
     places = {failure["slaveId"]: failure["host"] for failure in failures if failure.get("slaveId")}
-    losses: dict[str, LostTask] = {}
-    for task in latest_runs(task for framework in state.frameworks for task in framework.all_tasks).values():
-        gone, app = task.state in GONE, app_of_task(task.id)
-        if app is None or not (gone or task.is_live):
-            continue
-        reported = next((names[address] for address in task.addresses if address in names), None)
-        host = slaves.get(task.slave_id) or reported or places.get(task.slave_id)
-        if host is None and gone and len(lost) == 1:
-            (host,) = lost  # the only slave that Mesos can have forgotten
-        if host is not None and host in lost:
-            losses[task.id] = LostTask(app, task.id, host, (task.ended or 0.0) if gone else None)
+    losses = _lost_in_mesos(state, names, places, lost)
     for failure in failures:
         if failure["state"] in GONE and failure["host"] in lost:
             lost_at = seconds(failure["timestamp"])
@@ -308,6 +301,27 @@ def _lost_tasks(
         if host in lost:
             losses.setdefault(listed.id, LostTask(listed.app, listed.id, host))
     return sorted(losses.values(), key=lambda task: task.at or float("inf"))
+
+
+def _lost_in_mesos(
+    state: ClusterState, names: Mapping[str, str], places: Mapping[str, str], lost: Mapping[str, str]
+) -> dict[str, LostTask]:
+    """Return the tasks of lost hosts that Mesos lists, by id. `places`: the hosts of slaves according to Marathon."""
+    slaves = {slave.id: names.get(slave.hostname, slave.hostname) for slave in state.slaves}
+    losses = {}
+    for task in latest_runs(task for framework in state.frameworks for task in framework.all_tasks).values():
+        is_gone = task.state in GONE
+        app = app_of_task(task.id)
+        if app is None or not (is_gone or task.is_live):
+            continue
+        reported = next((names[address] for address in task.addresses if address in names), None)
+        host = slaves.get(task.slave_id) or reported or places.get(task.slave_id)
+        if host is None and is_gone and len(lost) == 1:
+            (host,) = lost  # the only slave that Mesos can have forgotten
+        if host is not None and host in lost:
+            lost_at = (task.ended or 0.0) if is_gone else None
+            losses[task.id] = LostTask(app, task.id, host, lost_at)
+    return losses
 
 
 def _with_replacements(lost: Iterable[LostTask], tasks: Iterable[MarathonTask]) -> Iterator[LostTask]:

@@ -200,11 +200,14 @@ class Instances:
         refuses connections, or reports a failure. One that is silent, or rejects the credentials, may serve others.
         None is started beside instances that elect their leader in another znode.
         """
-        view, others = self.views[host], sorted(self.answering.keys() - {host})
-        if view.problem is not None and not self.members and any(other.leader for other in self.answering.values()):
+        view = self.views[host]
+        others = sorted(self.answering.keys() - {host})
+        elect_elsewhere = not self.members and any(other.leader for other in self.answering.values())
+        if view.problem is not None and elect_elsewhere:
             text = f"{', '.join(others)} name a leader, but no instance has a znode in {self.path}"
             return CheckOutcome(False, text, self._frame, "compare marathon.zk_path with their flag --zk")
-        if len(self.views) == 1 or (view.problem is not None and not view.silent):
+        serves_nobody = view.problem is not None and not view.silent
+        if len(self.views) == 1 or serves_nobody:
             return CheckOutcome(True, f"no other instance depends on {host}")
         if others:
             return CheckOutcome(True, f"{', '.join(others)} answer")
@@ -392,17 +395,26 @@ def other_settings(site: Site, info: Mapping[str, Any], *, with_flags: bool = Tr
             same_machines(host, name, str(current[section, name]), str(value)) for host in site.having("marathon")
         )
     ]
-    if not with_flags:
-        return differences
+    if with_flags:
+        reported = [item for section, _ in desired for item in (info.get(section) or {}).items()]
+        differences += _other_flags(site, reported)
+    return differences
+
+
+def _other_flags(site: Site, reported: Sequence[tuple[str, Any]]) -> list[str]:
+    """Return a text for each reported value that no instance declares: any of them may lead."""
     declared = [declared_settings(flag_source(site), site, host) for host in site.having("marathon")]
-    for key, value in (item for section, _ in desired for item in (info.get(section) or {}).items()):
-        name, text = key.removesuffix("_ms"), str(value).lower() if isinstance(value, bool) else str(value)
+    differences = []
+    for key, value in reported:
+        if isinstance(value, list | dict):  # it is printed in another form than its flag
+            continue
+        name = key.removesuffix("_ms")
+        text = str(value).lower() if isinstance(value, bool) else str(value)
         expected = [setting.value for settings in declared if (setting := settings.get(name))]
-        # Any instance may lead. A list is printed in another form than its flag.
-        if expected and len(expected) == len(declared) and text not in expected and not isinstance(value, list | dict):
-            differences.append(
-                f"--{name} is {'not set' if value is None else mask(text)}, expected {mask(expected[0])}"
-            )
+        all_declare_it = bool(expected) and len(expected) == len(declared)
+        if all_declare_it and text not in expected:
+            shown = "not set" if value is None else mask(text)
+            differences.append(f"--{name} is {shown}, expected {mask(expected[0])}")
     return differences
 
 

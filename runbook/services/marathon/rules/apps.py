@@ -104,8 +104,9 @@ def tasks(cluster: ClusterReading) -> Iterator[Finding]:
             if diagnose.explain_last_failure(app, 0).id == "app.health-check-kills":  # `failing` reports that check
                 repeated.add(diagnose.UNHEALTHY.id)
             findings = [finding for finding in findings if finding.id not in repeated]
-        for deployment in deployments(cluster) if app.deployments else ():
-            findings += diagnose.explain_actions(app, deployment, _url(cluster))
+        if app.deployments:
+            for deployment in deployments(cluster):
+                findings += diagnose.explain_actions(app, deployment, _url(cluster))
         yield from _merged(_of_app(cluster, app, finding) for finding in findings)
         severity = Severity.PROBLEM if app_state(app) == "down" else Severity.WARNING
         involves = [*(_name(cluster, host) for host in app.hosts), *_absent_slaves(cluster)]
@@ -144,7 +145,9 @@ def placement(cluster: ClusterReading) -> Iterator[Finding]:
 @cluster_rule(Area.APPS, "deployments", ENDLESS)
 def endless(cluster: ClusterReading) -> Iterator[Finding]:
     """Find the deployments that have run for longer than `deployment_minutes`."""
-    for deployment in deployments(cluster) if cluster.site.having("marathon") else ():
+    if not cluster.site.having("marathon"):
+        return
+    for deployment in deployments(cluster):
         age = cluster.time - (seconds(deployment["version"]) or 0.0)  # the version is the time of its start
         if age >= cluster.limits.deployment_minutes * 60:
             apps = [*deployment.get("affectedApps", ()), *deployment.get("affectedPods", ())]

@@ -103,7 +103,9 @@ def suspended(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     by_task: dict[str, list[int]] = {}
     for process in host.existing(map(Process, stopped)):
         by_task.setdefault((process.variables or {}).get(TASK_ID, ""), []).append(process.pid)
-    for _, task in _tasks(cluster, host) if by_task else ():
+    if not by_task:
+        return
+    for _, task in _tasks(cluster, host):
         if pids := by_task.get(task.id):
             evidence = f"{host.name}: process {pids[0]} of {task.id} has the state T"
             yield SUSPENDED.finding(task.app, evidence, host=host.name, pids=pids)

@@ -115,7 +115,8 @@ def ended(cluster: ClusterReading) -> Iterator[Finding]:
         return
     host = cluster.host(data_host(cluster.site).name)
     log = host.value(ContainerLog(last.id, LINES))
-    for cause in of_log(cluster.site, last, [mask(line)[:400] for line in log.lines] if log else []):
+    lines = [mask(line)[:400] for line in log.lines] if log else []
+    for cause in of_log(cluster.site, last, lines):
         if cause.id in (KILLED.id, ENDED.id) and last is not own[0]:  # a mere restart has a successor that runs
             continue
         if cause.id == KILLED.id:

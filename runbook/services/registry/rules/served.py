@@ -245,7 +245,8 @@ def log_since_start(host: HostFacts, container: ContainerDetails) -> list[str]:
     if container.is_running and not state.get("Restarting"):
         since = max(since, host.need(Clock()).now - RECENT)
     lines = []
-    for line in answer.value.lines if isinstance(answer, Found) else ():
+    logged = answer.value.lines if isinstance(answer, Found) else ()
+    for line in logged:
         stamped = _STAMP.match(line)
         if stamped is None:
             lines.append(line)
