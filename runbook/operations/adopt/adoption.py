@@ -157,8 +157,9 @@ def accepted(draft: Draft, path: Path) -> tuple[str, Site]:
         try:
             return text, Site.parse(text, path)
         except ParameterError as error:
-            removed = [problem for problem in error.problems if _removed(draft.data, problem)]
-            removed = removed or [problem for problem in error.problems if _removed_cause(draft.data, problem)]
+            removed = [problem for problem in error.problems if _drop_invalid_value(draft.data, problem)]
+            if not removed:
+                removed = [problem for problem in error.problems if _drop_related_settings(draft.data, problem)]
             if not removed:  # not the error itself: it names lines of a file that does not exist
                 causes = "; ".join(f"{problem.field}: {problem.message}" for problem in error.problems)
                 message = f"the cluster cannot be described: {causes}"
@@ -181,18 +182,24 @@ def _report_removal(draft: Draft, problem: Problem) -> None:
                 draft.mark_read_only(host.name, evidence)
 
 
-def _removed_cause(data: Section, problem: Problem) -> bool:
-    """Remove what makes a value invalid that the data does not have: the hosts' ids, or else the value's section."""
+def _drop_related_settings(data: Section, problem: Problem) -> bool:
+    """Resolve a problem about a field that the draft does not contain.
+
+    For a host's field, remove every `myid` and `observer`, and allow an even ensemble.
+    Otherwise remove the field's section, except `name` and `ssh`. Return whether anything was removed.
+    """
     section = problem.field.partition(".")[0]
+    if section in ("name", "ssh"):
+        return False
     if not section.startswith("hosts"):
-        return section not in ("name", "ssh") and data.pop(section, None) is not None
+        return data.pop(section, None) is not None
     removed = [host.pop(name, None) for host in data["hosts"] for name in ("myid", "observer")]
     data.setdefault("zookeeper", {})["allow_even"] = True
     return any(removed)
 
 
-def _removed(data: Section, problem: Problem) -> bool:
-    """Remove the invalid value from the data; for an app, image or artifact, remove the whole entry."""
+def _drop_invalid_value(data: Section, problem: Problem) -> bool:
+    """Remove an invalid value, or the whole entry of its app, image or artifact. Return whether it was removed."""
     parent: Any = data
     rest, depth = problem.field, 0
     while True:

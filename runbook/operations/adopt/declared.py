@@ -43,13 +43,16 @@ def declare(draft: Draft, role: DaemonRole) -> None:
         section[f"allowed_{field}"] = [*usual, *allowed]
         draft.notes[(*place, f"allowed_{field}")] = _NOTE
     values = {host: {name: own[name] for name in sorted(own) if name not in allowed} for host, own in values.items()}
-    first: Section = next(iter(values.values()), {})
-    section[field] = {
-        name: value for name, value in first.items() if all(own.get(name) == value for own in values.values())
-    }
+    section[field] = _shared_by_all(values)
     for host, own in values.items():
         if rest := {name: value for name, value in own.items() if name not in section[field]}:
             _section(draft.entry(host), DECLARED_IN[role][1].split(".")[:-1])[field] = rest
+
+
+def _shared_by_all(values: dict[str, Section]) -> Section:
+    """Return the settings that have the same value on every host."""
+    first: Section = next(iter(values.values()), {})
+    return {name: value for name, value in first.items() if all(own.get(name) == value for own in values.values())}
 
 
 def _waiting(host: ClusterHost, role: DaemonRole) -> tuple[str, ...]:

@@ -345,7 +345,8 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
     used = dict.fromkeys(
         address
         for host in with_url(surveys)
-        for member in (host.ensemble[0] if host.ensemble else ())
+        if host.ensemble
+        for member in host.ensemble[0]
         for address in host.meanings(without_port(member))
     )
     running = [host for host in surveys if host.member.running]

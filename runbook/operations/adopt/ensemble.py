@@ -8,6 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
+from functools import partial
 
 from runbook.findings import Finding, Severity
 from runbook.operations.adopt.as_found import UNDO
@@ -20,41 +21,15 @@ from runbook.services.zookeeper.config import ServerLine
 def zookeeper(draft: Draft) -> Section:
     """Return the section for the ensemble. The hosts get `myid` and `observer` where these are not the defaults."""
     asked = draft.having("zookeeper")
-    members = {host.name: host.member for host in draft.hosts if "zookeeper" in host.roles}
-    configs = {host: member.config for host, member in members.items() if member.config.values}
     servers = {myid: server for survey in asked.values() for myid, server in survey.servers.items()}
     voters = _members(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = most_common(ports) or (None, None)
     client_port = next((server.client_port for server in servers.values() if server.client_port), 2181)
 
-    def setting(name: str, key: str, default: int) -> int | None:
-        # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
-        known = (host for host, config in configs.items() if key in config.values or members[host].conf_dir)
-        values = {host: configs[host].values.get(key, str(default)) for host in known}
-        for host, written in values.items():
-            report = members[host].report
-            if report and report.flags.get(key, written) != written:
-                values[host] = report.flags[key]
-                evidence = f"zookeeper: the next start changes {key}"
-                draft.findings.append(Finding(host, "a setting is not in force", evidence, UNDO, Severity.WARNING))
-        if key == "clientPort":
-            values = {host: host_port(members[host].process, port) for host, port in values.items()}
-        return draft.common(f"zookeeper.{name}", {host: number(text) for host, text in values.items()})
-
-    paths = {host: _paths(member) for host, member in members.items()}
-    on_host = [host for host in asked if not ((process := members[host].process) and process.container)]
-    if homeless := [host for host in on_host if not (paths[host]["home"] or members[host].problem)]:
-        evidence, hint = "bin/zkServer.sh was not found", "set zookeeper.home, then remove `read_only` of the host"
-        draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
-    for host in homeless:
-        draft.mark_read_only(host, "ZooKeeper: bin/zkServer.sh was not found")
-    directories = {}
-    for name in ("home", "conf_dir", "data_dir", "log_dir", "pid_dir"):
-        places = {host: (own[name], members[host].process) for host, own in paths.items() if own[name]}
-        directories[name] = draft.directory(f"zookeeper.{name}", places)
+    setting = partial(_common_setting, draft)
     return {
-        **directories,
+        **_directories(draft),
         "user": _user(asked.values()),
         "start_at_boot": bool(asked) and all(survey.member.start_at_boot for survey in asked.values()),
         "client_port": setting("client_port", "clientPort", client_port),
@@ -65,6 +40,49 @@ def zookeeper(draft: Draft) -> Section:
         "init_limit": setting("init_limit", "initLimit", 10),
         "sync_limit": setting("sync_limit", "syncLimit", 5),
     }
+
+
+def _member_surveys(draft: Draft) -> dict[str, MemberSurvey]:
+    return {host.name: host.member for host in draft.hosts if "zookeeper" in host.roles}
+
+
+def _common_setting(draft: Draft, name: str, key: str, default: int) -> int | None:
+    """Return the parameter `name`, from `key` of zoo.cfg. The value with which a member runs overrides its file."""
+    values = {}
+    for host, member in _member_surveys(draft).items():
+        written = member.config.values
+        # A default counts only where zoo.cfg was read: the answer of a member may be incomplete.
+        has_file = bool(written and member.conf_dir)
+        if key not in written and not has_file:
+            continue
+        value = written.get(key, str(default))
+        if member.report and member.report.flags.get(key, value) != value:
+            value = member.report.flags[key]
+            evidence = f"zookeeper: the next start changes {key}"
+            draft.findings.append(Finding(host, "a setting is not in force", evidence, UNDO, Severity.WARNING))
+        if key == "clientPort":
+            value = host_port(member.process, value)
+        values[host] = number(value)
+    return draft.common(f"zookeeper.{name}", values)
+
+
+def _directories(draft: Draft) -> Section:
+    """Return the parameters for the directories. A host on which the home is unknown becomes read-only."""
+    members = _member_surveys(draft)
+    paths = {host: _paths(member) for host, member in members.items()}
+    in_container = {host for host, member in members.items() if member.process and member.process.container}
+    on_host = [host for host in draft.having("zookeeper") if host not in in_container]
+    if homeless := [host for host in on_host if not (paths[host]["home"] or members[host].problem)]:
+        evidence = "bin/zkServer.sh was not found"
+        hint = "set zookeeper.home, then remove `read_only` of the host"
+        draft.findings.append(Finding(", ".join(homeless), "the home of ZooKeeper is not known", evidence, hint))
+    for host in homeless:
+        draft.mark_read_only(host, "ZooKeeper: bin/zkServer.sh was not found")
+    directories = {}
+    for name in ("home", "conf_dir", "data_dir", "log_dir", "pid_dir"):
+        places = {host: (own[name], members[host].process) for host, own in paths.items() if own[name]}
+        directories[name] = draft.directory(f"zookeeper.{name}", places)
+    return directories
 
 
 def _user(surveys: Iterable[HostSurvey]) -> str | None:

@@ -135,7 +135,9 @@ def _problem(host: ClusterHost, role: Role) -> str:
 
 
 def _daemon(host: ClusterHost, role: Role) -> FoundService:
-    process, report, problem = host.process(role), host.reports.get(role), _problem(host, role)
+    process = host.process(role)
+    report = host.reports.get(role)
+    problem = _problem(host, role)
     if process is None and host.survey is None:
         problem = "SSH did not reach the host"
     elif process is None and not problem and report and not report.problem:
@@ -147,16 +149,23 @@ def _daemon(host: ClusterHost, role: Role) -> FoundService:
         unasked.append(host.survey.containers.problem)
     if role != "zookeeper":
         unasked += host.daemon(role).undetermined[:1]
-    if process is None and not problem and host.survey and role in host.survey.down:
-        started_by = f"container {host.survey.down[role]}, in which it is down"
-    elif process is None:
-        started_by = UNKNOWN if problem else "nothing: it is stopped"
-    elif process.container:
-        started_by = f"container {process.container}"
-    else:
-        started_by = f"{process.unit}.service" if process.unit else "no unit"
+    started_by = _starter(host, role, problem)
     found = _with_omission(host, role, host.version(role) or UNKNOWN)
     return FoundService(host.name, role, found, started_by, _joined(unasked), host.support(role))
+
+
+def _starter(host: ClusterHost, role: Role, problem: str) -> str:
+    """Name what has started the daemon of a role. `problem`: why its process could not be read."""
+    process = host.process(role)
+    if process is not None:
+        if process.container:
+            return f"container {process.container}"
+        return f"{process.unit}.service" if process.unit else "no unit"
+    if problem:
+        return UNKNOWN
+    if host.survey and role in host.survey.down:
+        return f"container {host.survey.down[role]}, in which it is down"
+    return "nothing: it is stopped"
 
 
 def _container(host: ClusterHost, role: Role) -> FoundService:
@@ -191,6 +200,13 @@ def _without_role(discovery: Discovery, draft: Draft) -> Iterator[FoundService]:
 def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
     if discovery.problems:
         yield FoundService("", "further hosts", UNKNOWN, unasked=_joined(discovery.problems))
+    yield from _other_registries(draft, workload)
+    yield from _apps_and_mysql(draft, site, workload)
+    yield _frameworks(discovery)
+
+
+def _other_registries(draft: Draft, workload: MarathonWorkload) -> Iterator[FoundService]:
+    """Yield the registries that run as apps, or state that the cluster has none at all."""
     registries = list(filter(is_registry, workload.apps))
     for app in registries:
         yield FoundService("", "registry", f"{image_of(app)} (under `apps`)", f"app {app['id']}")
@@ -201,31 +217,35 @@ def _of_cluster(discovery: Discovery, draft: Draft, site: Site, workload: Marath
         if used := _registries(workload):
             found += f"; apps pull from {', '.join(used)}"
         yield FoundService("", "registry", found, unasked=unasked)
+
+
+def _apps_and_mysql(draft: Draft, site: Site, workload: MarathonWorkload) -> Iterator[FoundService]:
     if workload.problem:
         yield FoundService("", "apps", UNKNOWN, unasked=_joined([workload.problem]))
         yield FoundService("", "mysql", UNKNOWN, unasked="it would be one of the apps")
+        return
+    database = _database(workload)
+    apps = [app for app in workload.apps if not is_temporary(app) and app is not database]
+    found = f"{plural(len(apps), 'app')} besides MySQL" if database else plural(len(apps), "app")
+    if (left_out := len(apps) - len(draft.data.get("apps", ()))) > 0:
+        found += f"; {left_out} not in the parameters"
+    if workload.pods:
+        found += f"; {plural(len(workload.pods), 'pod')}, not in the parameters"
+    yield FoundService("", "apps", found)
+    if database is not None:
+        yield FoundService(site.mysql.host or "", "mysql", image_of(database), f"app {database['id']}")
+    elif similar := ", ".join(app["id"] for app in apps if has_mysql_data(app)):
+        yield FoundService("", "mysql", f"{similar} (under `apps`: not dumped)")
     else:
-        database = _database(workload)
-        apps = [app for app in workload.apps if not is_temporary(app) and app is not database]
-        found = f"{plural(len(apps), 'app')} besides MySQL" if database else plural(len(apps), "app")
-        if (left_out := len(apps) - len(draft.data.get("apps", ()))) > 0:
-            found += f"; {left_out} not in the parameters"
-        if workload.pods:
-            found += f"; {plural(len(workload.pods), 'pod')}, not in the parameters"
-        yield FoundService("", "apps", found)
-        if database is None:
-            similar = ", ".join(app["id"] for app in apps if has_mysql_data(app))
-            yield FoundService(
-                "", "mysql", f"{similar} (under `apps`: not dumped)" if similar else "none among the apps"
-            )
-        else:
-            yield FoundService(site.mysql.host or "", "mysql", image_of(database), f"app {database['id']}")
+        yield FoundService("", "mysql", "none among the apps")
+
+
+def _frameworks(discovery: Discovery) -> FoundService:
     if discovery.frameworks is None:
-        yield FoundService("", "frameworks", UNKNOWN, unasked="no leading master answered")
-    elif discovery.frameworks:
-        yield FoundService("", "frameworks", f"{', '.join(discovery.frameworks)} (not in the parameters)")
-    else:
-        yield FoundService("", "frameworks", "none besides Marathon")
+        return FoundService("", "frameworks", UNKNOWN, unasked="no leading master answered")
+    if discovery.frameworks:
+        return FoundService("", "frameworks", f"{', '.join(discovery.frameworks)} (not in the parameters)")
+    return FoundService("", "frameworks", "none besides Marathon")
 
 
 def _registries(workload: MarathonWorkload) -> list[str]:

@@ -100,6 +100,22 @@ def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
             draft.findings.append(Finding(host, "invalid resources or attributes", str(error), "correct the flag"))
             continue
         offers[host] = offered
+    shared, own = _split_offers(draft, offers)
+    pairs = [set(of_host.items()) for of_host in attributes.values()]
+    shared["attributes"] = dict(sorted(set.intersection(*pairs))) if pairs else {}
+    for host, of_host in attributes.items():
+        if more := {name: value for name, value in of_host.items() if name not in shared["attributes"]}:
+            own[host]["attributes"] = more
+    for host, offer in own.items():
+        if offer:
+            draft.entry(host)["slave"] = offer
+    return shared
+
+
+def _split_offers(
+    draft: Draft, offers: Mapping[str, Mapping[tuple[str, str], Value]]
+) -> tuple[Section, dict[str, Section]]:
+    """Return the usual resources, and the amounts in which each host differs. Other ports become overrides."""
     # The flag of a slave with roles or further resources stays as found, so its values are no model for the others.
     plain = [host for host, offer in offers.items() if offer.keys() <= _EXPRESSIBLE] or list(offers)
     ports = {host: str(_total(offer, "ports") or DEFAULT_PORTS) for host, offer in offers.items()}
@@ -114,16 +130,9 @@ def _resources(draft: Draft, slaves: Mapping[str, DaemonSurvey]) -> Section:
         usual = None if None in values.values() else most_common([values[host] for host in plain])
         shared[name] = _plain(usual)
         for host, value in values.items():
-            own[host] |= {} if value == usual else {name: _plain(value)}
-    entries = [set(of_host.items()) for of_host in attributes.values()]
-    shared["attributes"] = dict(sorted(set.intersection(*entries))) if entries else {}
-    for host, of_host in attributes.items():
-        if more := {name: value for name, value in of_host.items() if name not in shared["attributes"]}:
-            own[host]["attributes"] = more
-    for host, offer in own.items():
-        if offer:
-            draft.entry(host)["slave"] = offer
-    return shared
+            if value != usual:
+                own[host][name] = _plain(value)
+    return shared, own
 
 
 def _total(offer: Mapping[tuple[str, str], Value], name: str) -> Value | None:

@@ -30,28 +30,37 @@ def recognised(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, dict
 
     `ca`: the CA of the certificates, for services that speak HTTPS.
     """
+    return {"mesos": _of_mesos(surveys, ca), "marathon": _of_marathon(surveys, ca)}
+
+
+def _of_mesos(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
     daemons = [survey.daemon(name) for survey in surveys for name in (mesos.MASTER, mesos.SLAVE)]
+    section: dict[str, Any] = {}
+    if _has_digest(survey.url for survey in with_url(surveys)):
+        section["zk_digest"] = _reference("MESOS_ZK_DIGEST")
+    if any(_setting(daemon, name) in ("", "true") for daemon in daemons for name in mesos.PROTECTING):
+        section["credentials"] = _reference("MESOS_CREDENTIALS")
+    if any(daemon.variable(name) in ("1", "true") for daemon in daemons for name in _SSL):
+        section["https"] = True
+        if ca:
+            section["ca"] = ca
+    return section
+
+
+def _of_marathon(surveys: Sequence[HostSurvey], ca: Path | None) -> dict[str, Any]:
     instances = [survey.daemon(marathon.PROGRAM) for survey in surveys]
-    https = any(daemon.variable(name) in ("1", "true") for daemon in daemons for name in _SSL)
-    ports = [number(daemon.flag("https_port")) or _HTTPS_PORT for daemon in instances if _has([daemon], _KEYSTORE)]
-    switches = (_setting(daemon, name) for daemon in daemons for name in mesos.PROTECTING)
-    sections: dict[str, dict[str, Any]] = {
-        "mesos": {
-            "zk_digest": _has_digest(survey.url for survey in with_url(surveys)) and _reference("MESOS_ZK_DIGEST"),
-            "credentials": any(value in ("", "true") for value in switches) and _reference("MESOS_CREDENTIALS"),
-            "https": https,
-            "ca": https and ca,
-        },
-        "marathon": {
-            "zk_digest": _has_digest(_setting(daemon, "zk") for daemon in instances)
-            and _reference("MARATHON_ZK_DIGEST"),
-            "credentials": _has(instances, marathon.CREDENTIALS) and _reference("MARATHON_CREDENTIALS"),
-            "https_port": ports and ports[0],
-            "disable_http": ports and _has(instances, ["disable_http"]),
-            "ca": ports and ca,
-        },
-    }
-    return {name: {key: value for key, value in values.items() if value} for name, values in sections.items()}
+    section: dict[str, Any] = {}
+    if _has_digest(_setting(daemon, "zk") for daemon in instances):
+        section["zk_digest"] = _reference("MARATHON_ZK_DIGEST")
+    if _has(instances, marathon.CREDENTIALS):
+        section["credentials"] = _reference("MARATHON_CREDENTIALS")
+    if with_https := [daemon for daemon in instances if _has([daemon], _KEYSTORE)]:
+        section["https_port"] = number(with_https[0].flag("https_port")) or _HTTPS_PORT
+        if _has(instances, ["disable_http"]):
+            section["disable_http"] = True
+        if ca:
+            section["ca"] = ca
+    return section
 
 
 def missing_secrets(surveys: Sequence[HostSurvey]) -> dict[str, str]:

@@ -93,6 +93,12 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
         return items
     if not isinstance(value, Mapping):
         return value
+    return _commented_mapping(value, model, place, notes)
+
+
+def _commented_mapping(
+    value: Mapping[Any, Any], model: type[BaseModel] | None, place: Location, notes: Mapping[Location, str]
+) -> CommentedMap:
     commented = CommentedMap()
     if place[:-1] == ("as_found",) and len(f"{place[-1]}{value}") < WIDTH:
         commented.fa.set_flow_style()
@@ -100,12 +106,19 @@ def _commented(value: Any, model: type[BaseModel] | None, place: Location, notes
         known = model is not None and key in model.model_fields
         commented[key] = _commented(inner, _model(model, key) if model and known else None, (*place, key), notes)
         comment = notes.get((*place, key)) or (description_of(model, key) if model and known else "")
-        if comment and len(f"{key}{commented[key]}{comment}") < WIDTH - 20 and not isinstance(inner, Mapping):
-            commented.yaml_add_eol_comment(comment, key, column=0)
-        elif comment:
-            lines = "\n".join(textwrap.wrap(comment, WIDTH - 20, break_long_words=False, break_on_hyphens=False))
-            commented.yaml_set_comment_before_after_key(key, before=lines, indent=2 * len(place))
+        if comment:
+            _add_comment(commented, key, comment, depth=len(place))
     return commented
+
+
+def _add_comment(mapping: CommentedMap, key: Any, comment: str, depth: int) -> None:
+    """Put a comment at the end of the line of `key` if it fits there, or else above it."""
+    value = mapping[key]
+    if len(f"{key}{value}{comment}") < WIDTH - 20 and not isinstance(value, Mapping):
+        mapping.yaml_add_eol_comment(comment, key, column=0)
+    else:
+        lines = "\n".join(textwrap.wrap(comment, WIDTH - 20, break_long_words=False, break_on_hyphens=False))
+        mapping.yaml_set_comment_before_after_key(key, before=lines, indent=2 * depth)
 
 
 def _model(model: type[BaseModel], name: str) -> type[BaseModel] | None:

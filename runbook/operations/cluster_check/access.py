@@ -61,8 +61,12 @@ def findings(site: Site) -> list[Finding]:
                 )
             ]
 
-    # The members of ZooKeeper share their ACLs.
-    instances = [(role, host) for role in asks for host in site.having(role)[: 1 if role == "zookeeper" else None]]
+    instances = []
+    for role in asks:
+        members = site.having(role)
+        if role == "zookeeper":  # they share their ACLs
+            members = members[:1]
+        instances += [(role, host) for host in members]
     return [finding for found in run_concurrently(ask, instances) for finding in found]
 
 

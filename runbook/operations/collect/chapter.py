@@ -174,7 +174,12 @@ def _table(bundle: Bundle, collected: Sequence[Collected], files: dict[str, int]
     for host in collected:
         own = {name: count for name, count in files.items() if name.startswith(f"{host.host}/")}
         incomplete = sum(name in bundle.notes for name in own)
-        state = f"✗ {host.error}" if host.error else f"⚠ {incomplete} incomplete" if incomplete else "✓"
+        if host.error:
+            state = f"✗ {host.error}"
+        elif incomplete:
+            state = f"⚠ {incomplete} incomplete"
+        else:
+            state = "✓"
         rows.append((host.host, state, len(own), size(sum(own.values())), len(host.incidents)))
     frame = pd.DataFrame(rows, columns=["host", "state", "files", "size", "known failures in logs"])
     return Table(frame, f"open {bundle.directory}/index.html, or send {bundle.archive.name}", states=("state",))

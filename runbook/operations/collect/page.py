@@ -71,7 +71,6 @@ def _parts(begin: datetime, end: datetime, rows: Sequence[str], incidents: Seque
             for place in sorted(places)
         ]
         yield svg.group(f"{incident.host}: {incident.failure.cause} ({len(incident.times)})", *marks)
-    for part in range(5):
+    for part, anchor in enumerate(("start", "middle", "middle", "middle", "end")):
         moment = begin + (end - begin) * part / 4
-        anchor = "start" if part == 0 else "end" if part == 4 else "middle"
         yield svg.text(_LEFT + _WIDTH * part / 4, len(rows) * _ROW + 20, f"{moment:%m-%d %H:%M}", anchor=anchor)

@@ -223,22 +223,28 @@ def _accepts_tasks(site: Site, host: HostParameters) -> CheckOutcome:
         return outcome
     slave_id = registrations.slaves[host.name].id
     with Marathon.of(site) as marathon:
-        queue, tasks = marathon.queue(), list(map(MarathonTask.of, marathon.tasks()))
+        queue = marathon.queue()
+        tasks = list(map(MarathonTask.of, marathon.tasks()))
         capacity = ClusterCapacity(registrations.cluster.slaves).seen_by(marathon)
         checked = {app.id for app in map(MarathonApp.of, marathon.apps()) if app.health_checks}
-    here = [task for task in tasks if task.slave_id == slave_id]
-    waiting = [
-        task.app for task in here if task.state == "staging" or (task.state == "running" and task.app in checked)
-    ]
-    for app in (
-        MarathonApp.of(item["app"]) for item in queue if item["count"] and not item["delay"]["timeLeftSeconds"]
-    ):
-        placement = capacity.place(app, [task for task in tasks if task.app == app.id])
-        waiting += [app.id for fit in placement.slaves if fit.slave.id == slave_id and fit.fits]
-    if waiting:
+    starting = {task.app for task in tasks if task.slave_id == slave_id and _is_starting(task, checked)}
+    due = (MarathonApp.of(item["app"]) for item in queue if item["count"] and not item["delay"]["timeLeftSeconds"])
+    queued = {app.id for app in due if _has_room(capacity, slave_id, app, tasks)}
+    if waiting := sorted(starting | queued):
         hint = "read the logs of Marathon's leader and of the slave"
-        return CheckOutcome(False, f"{', '.join(sorted(set(waiting)))}: not started yet", hint=hint)
+        return CheckOutcome(False, f"{', '.join(waiting)}: not started yet", hint=hint)
     return CheckOutcome(True, f"{slave_id} is active, and no task is waiting to start on it")
+
+
+def _is_starting(task: MarathonTask, checked_apps: set[str]) -> bool:
+    lacks_first_result = task.state == "running" and task.app in checked_apps
+    return task.state == "staging" or lacks_first_result
+
+
+def _has_room(capacity: ClusterCapacity, slave_id: str, app: MarathonApp, tasks: Sequence[MarathonTask]) -> bool:
+    """Return whether one more task of an app fits on a slave."""
+    placement = capacity.place(app, [task for task in tasks if task.app == app.id])
+    return any(fit.fits for fit in placement.slaves if fit.slave.id == slave_id)
 
 
 class DrainSlaves(SlaveOperation):
@@ -294,9 +300,8 @@ class DrainSlaves(SlaveOperation):
             if host in pending:
                 if self.arguments.command:
                     self._planned = ()  # the earlier hosts are back
-                    for later in pending if host is pending[0] else [host]:
-                        self._require(self._dispensable(later))
-                        self._require(survive_restart(self.on([later]), later, later.roles))  # the command may reboot
+                    checked = pending if host is pending[0] else [host]  # all of them before the first change
+                    self._require_safe_reboot(checked)
                 plans.append(self._drain(self.site, host))
                 if self.arguments.command:
                     self._maintain(host)
@@ -307,6 +312,12 @@ class DrainSlaves(SlaveOperation):
         if self.mode is not Mode.VERIFY:
             self._conclusion(plans).record()
         return self.changes()
+
+    def _require_safe_reboot(self, hosts: Sequence[HostParameters]) -> None:
+        """Require that the cluster can do without each host, and that its daemons return if the command reboots it."""
+        for host in hosts:
+            self._require(self._dispensable(host))
+            self._require(survive_restart(self.on([host]), host, host.roles))
 
     def _conclusion(self, plans: Sequence[DrainPlan]) -> Conclusion:
         moving = [move for plan in plans for move in plan.moving]

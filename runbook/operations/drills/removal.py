@@ -41,7 +41,8 @@ def removal(leader: MesosMaster, host: HostParameters, before: Removals, patienc
         return CheckOutcome(False, f"the slave of {host.name} is still registered")
     now = Removals.ask(leader)
     is_new = now.master != before.master
-    if now.count > (0 if is_new else before.count):
+    earlier_count = 0 if is_new else before.count  # each leader counts only its own removals
+    if now.count > earlier_count:
         return CheckOutcome(True, f"the leader has removed the slave of {host.name}")
     if is_new:
         return CheckOutcome.not_evaluated(

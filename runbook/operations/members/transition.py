@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import product
 
 import pandas as pd
 
@@ -206,50 +207,72 @@ class Transition:
         for role in ("zookeeper", "mesos_master", "mesos_slave", "marathon"):
             if bool(self.previous.having(role)) != bool(self.site.having(role)):
                 yield f"only one of the files has hosts with the role {role}", separately
+        for setting in self._changed_host_settings():
+            yield f"the files differ in {setting}", separately
+        if self._runs_mysql:
+            yield from self._move_of_mysql()
+
+    def _changed_host_settings(self) -> Iterator[str]:
+        """Name each setting of its own that a host has in both files, with different values."""
         for old in self.previous.having("mesos_slave"):
             if any(new.name == old.name and new.slave != old.slave for new in self.site.having("mesos_slave")):
-                yield f"the files differ in the resources or attributes of {old.name}", separately
+                yield f"the resources or attributes of {old.name}"
         former = {host.name: host for host in self.previous.hosts}
-        for host in (host for host in self.site.hosts if host.name in former):
-            for name in (name for name in OVERRIDABLE if uses(host, name) and uses(former[host.name], name)):
-                is_own = name in host.overrides or name in former[host.name].overrides
-                if is_own and self.site.on(host).value(name) != self.previous.on(host).value(name):
-                    yield f"the files differ in {name} of {host.name}", separately
-        if self._runs_mysql:
-            old, new = data_host(self.previous), data_host(self.site)
-            if old.name != new.name and old.name not in self.lost:
-                message = f"MySQL would move from {old.name} to {new.name} without its data"
-                data = self.site.mysql.volume or "its data"
-                yield message, f"set mysql.host to {old.name}; or copy {data} and run chapter 6 first"
+        staying = [(former[host.name], host) for host in self.site.hosts if host.name in former]
+        for old, new in staying:
+            for name in OVERRIDABLE:
+                is_used = uses(new, name) and uses(old, name)
+                is_own = name in new.overrides or name in old.overrides
+                if is_used and is_own and self.site.on(new).value(name) != self.previous.on(new).value(name):
+                    yield f"{name} of {new.name}"
+
+    def _move_of_mysql(self) -> Iterator[tuple[str, str]]:
+        old, new = data_host(self.previous), data_host(self.site)
+        if old.name != new.name and old.name not in self.lost:
+            message = f"MySQL would move from {old.name} to {new.name} without its data"
+            data = self.site.mysql.volume or "its data"
+            yield message, f"set mysql.host to {old.name}; or copy {data} and run chapter 6 first"
 
     def _only_lost_leave(self, role: Role) -> bool:
         return bool(self.leaving(role)) and not self.alive(self.leaving(role))
 
     def _unsafe(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint for each change that would lose a quorum or corrupt its data."""
-        old, new = self.previous.having("zookeeper"), self.site.having("zookeeper")
-        for before in old:
-            for after in new:
-                if before.name == after.name and (before.myid, before.observer) != (after.myid, after.observer):
-                    message = f"the myid or the vote of {after.name} would change"
-                    yield message, f"write myid: {before.myid} and observer: {str(before.observer).lower()} for it"
-                elif before.myid == after.myid and after in self.joining("zookeeper") and before.name not in self.lost:
-                    message = f"{after.name} would take myid {after.myid} while {before.name} still has it"
-                    yield message, f"give {after.name} a myid above all others"
+        yield from self._unsafe_ids()
         if self.changes("zookeeper"):
-            if min(sum(not host.observer for host in hosts) for hosts in (old, new)) < 3:
-                yield (
-                    "an ensemble of fewer than 3 voters cannot change while it serves",
-                    "plan a downtime: run chapter 1",
-                )
-            if self.joining("zookeeper") == new:
-                yield "no member of ZooKeeper stays", "replace the members in two runs"
+            yield from self._unsafe_ensemble()
+        yield from self._outdated_as_found()
+        yield from self._unsafe_masters()
+
+    def _unsafe_ids(self) -> Iterator[tuple[str, str]]:
+        for before, after in product(self.previous.having("zookeeper"), self.site.having("zookeeper")):
+            has_same_identity = (before.myid, before.observer) == (after.myid, after.observer)
+            takes_id = before.myid == after.myid and after in self.joining("zookeeper")
+            if before.name == after.name and not has_same_identity:
+                message = f"the myid or the vote of {after.name} would change"
+                yield message, f"write myid: {before.myid} and observer: {str(before.observer).lower()} for it"
+            elif takes_id and before.name not in self.lost:
+                message = f"{after.name} would take myid {after.myid} while {before.name} still has it"
+                yield message, f"give {after.name} a myid above all others"
+
+    def _unsafe_ensemble(self) -> Iterator[tuple[str, str]]:
+        voters_before = sum(not host.observer for host in self.previous.having("zookeeper"))
+        voters_after = sum(not host.observer for host in self.site.having("zookeeper"))
+        if min(voters_before, voters_after) < 3:
+            yield "an ensemble of fewer than 3 voters cannot change while it serves", "plan a downtime: run chapter 1"
+        if self.joining("zookeeper") == self.site.having("zookeeper"):
+            yield "no member of ZooKeeper stays", "replace the members in two runs"
+
+    def _outdated_as_found(self) -> Iterator[tuple[str, str]]:
         for role, entries in _FOLLOW_THE_MEMBERS.items():
             kept = [name for name in entries if any(self.site.as_found.get(name, {}).values())]
             if kept and self.changes(role):
                 message = f"as_found keeps {', '.join(kept)}, which must follow the hosts with the role {role}"
                 yield message, "remove that from both files, and apply the previous one first"
-        joining, leaving = len(self.joining("mesos_master")), len(self.leaving("mesos_master"))
+
+    def _unsafe_masters(self) -> Iterator[tuple[str, str]]:
+        joining = len(self.joining("mesos_master"))
+        leaving = len(self.leaving("mesos_master"))
         if joining and leaving and joining != leaving:
             yield "masters are replaced and their number changes", "do one after the other, in two runs"
         if self.previous.quorum != self.site.quorum:

@@ -154,29 +154,37 @@ _REFUSALS: Mapping[type, tuple[str, str]] = {
 
 def _login(report: HostReport) -> dict[str, Finding]:
     """Check connection, host key, login and sudo. After the first failure, the remaining results are unknown."""
-    ssh, error = report.host.ssh, report.output.error
-    failed, finding = "", report.unknown()
-    if error:
-        failed, cause = _REFUSALS.get(type(error), ("reached", "no"))
-        finding = report.problem(cause, error.message, error.hint or "")
-    elif not report.output.ok:
-        evidence = f"the login shell failed: {mask(report.output.stderr.strip())}"
-        failed, finding = "login", report.problem("no shell", evidence, "give the user a POSIX login shell")
-    elif isinstance(uid := report.facts[ReaderId()], Unknown):
-        hint = "check that the host has the programs timeout and id"
-        failed, finding = "sudo", report.problem("unknown", f"the host cannot be read: {uid}", hint)
-    elif isinstance(uid, Found) and uid.value != 0:
-        evidence = f"{ssh.user} is not root, but every chapter needs root"
-        failed, finding = (
-            "sudo",
-            report.problem(f"uid {uid.value}", evidence, "set ssh.become: sudo, or log in as root"),
-        )
+    ssh = report.host.ssh
     become = "root" if ssh.become == "none" else "sudo"
     good = {"reached": "yes", "host key": "known", "login": ssh.user, "sudo": become}
+    failed, finding = _failed_stage(report)
     results: dict[str, Finding] = {}
     for stage, summary in good.items():
-        results[stage] = finding if stage == failed else report.unknown() if failed in results else report.ok(summary)
+        if stage == failed:
+            results[stage] = finding
+        elif failed in results:  # an earlier stage failed
+            results[stage] = report.unknown()
+        else:
+            results[stage] = report.ok(summary)
     return results
+
+
+def _failed_stage(report: HostReport) -> tuple[str, Finding]:
+    """Return the stage of the login that failed, and its finding. The stage is empty if none did."""
+    if error := report.output.error:
+        stage, cause = _REFUSALS.get(type(error), ("reached", "no"))
+        return stage, report.problem(cause, error.message, error.hint or "")
+    if not report.output.ok:
+        evidence = f"the login shell failed: {mask(report.output.stderr.strip())}"
+        return "login", report.problem("no shell", evidence, "give the user a POSIX login shell")
+    uid = report.facts[ReaderId()]
+    if isinstance(uid, Unknown):
+        hint = "check that the host has the programs timeout and id"
+        return "sudo", report.problem("unknown", f"the host cannot be read: {uid}", hint)
+    if isinstance(uid, Found) and uid.value != 0:
+        evidence = f"{report.host.ssh.user} is not root, but every chapter needs root"
+        return "sudo", report.problem(f"uid {uid.value}", evidence, "set ssh.become: sudo, or log in as root")
+    return "", report.unknown()
 
 
 def _clock(report: HostReport, skews: Sequence[float]) -> Finding:
