@@ -160,9 +160,9 @@ example: new-nodes lab ## renew the record in outputs/example; recreates the lab
 	$(BIN)/python -m docs.example
 
 .PHONY: transcripts
-transcripts: new-nodes lab ## renew the output in the guides, or in PAGES; recreates the lab's nodes, which lose their data
+transcripts: new-nodes lab ## renew the output in the guides, or of SCENES; recreates the lab's nodes, which lose their data
 	$(call need,unshare:util-linux mount hostname age createrepo_c:createrepo-c openssl ssh-keygen:openssh-client)
-	$(BIN)/python -m docs.transcripts $(PAGES)
+	$(BIN)/python -m docs.transcripts $(SCENES)
 
 .PHONY: open
 open: environment ## JupyterLab on copies of the notebooks, with a start page and a record

@@ -1,7 +1,7 @@
 """Settings of the documentation site; `make docs` builds it.
 
 The source directory is the top of the repository, so that every page has the same address here and on a code host, and
-relative links work in both. The README is the start page, and the table in docs/README.md becomes the sidebar.
+relative links work in both. The README is the start page, and the index in docs/README.md becomes the sidebar.
 """
 
 from __future__ import annotations
@@ -58,11 +58,13 @@ FURTHER_GROUPS = {
 
 
 def groups() -> dict[str, list[str]]:
-    """Return the pages in each row of the index, by the text of its first cell. Their paths begin at the top."""
+    """Return the pages that the index lists below each heading. Their paths begin at the top."""
     index = Path(__file__).with_name("README.md").read_text(encoding="utf-8")
     pages = {"manual": ["docs/README.md"]}
-    for caption, links in re.findall(r"(?m)^\| (.+?) \| (\[.*)", index):
-        pages[caption] = [posixpath.normpath(f"docs/{link}") for link in re.findall(r"\]\((.+?)\)", links)]
+    for section in index.split("\n## ")[1:]:
+        caption, _, entries = section.partition("\n")
+        links = re.findall(r"(?m)^- \[.+?\]\((.+?)\)", entries)
+        pages[caption] = [posixpath.normpath(f"docs/{link}") for link in links]
     return pages
 
 

@@ -1,4 +1,4 @@
-"""`python -m docs.transcripts [PAGE]...`, which `make transcripts` runs."""
+"""`python -m docs.transcripts [SCENE]...`, which `make transcripts` runs."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ HOME = ROOT / "build" / "transcripts"
 
 
 @click.command()
-@click.argument("pages", nargs=-1, type=click.Choice(list(SCENES)))
-def main(pages: tuple[str, ...]) -> None:
-    """Follow these pages on the lab, by default all, and write what their commands print into them.
+@click.argument("scenes", nargs=-1, type=click.Choice(list(SCENES)))
+def main(scenes: tuple[str, ...]) -> None:
+    """Play these scenes on the lab, by default all, and write what their commands print into their pages.
 
-    The tutorial recreates the lab's nodes. The other pages continue with its cluster and its working directory.
+    The tutorial recreates the lab's nodes. The other scenes continue with its cluster and its working directory.
     """
     lab = rehearsal.attach()
     if lab is None:
         raise click.ClickException("there is no lab: run `make lab`")
     with lab:
-        for name in pages or SCENES:
+        for name in scenes or SCENES:
             if name == "tutorial" or not HOME.exists():
                 move_in(HOME, lab)
             click.echo(f"# {name}")

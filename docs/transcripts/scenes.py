@@ -20,7 +20,20 @@ from runbook.site import Site
 
 Scene = Callable[[Reader], None]
 SCENES: dict[str, Scene] = {}
-"""By the name of their page, which is that of the function."""
+"""By the name of the function, which is that of its page, unless `PART_OF` has it."""
+PART_OF = {
+    "run-zookeeper": "own-hosts",
+    "collect-diagnostics": "check-a-cluster",
+    "rehearse-a-failure": "check-a-cluster",
+    "set-a-flag": "change-a-cluster",
+    "resume-a-rollout": "change-a-cluster",
+    "sign-and-verify-records": "approve-changes",
+    "tls-registry": "manage-the-registry",
+    "drain-a-slave": "change-the-hosts",
+    "replace-a-host": "change-the-hosts",
+    "back-up": "nightly-backups",
+}
+"""The page of each scene that follows only some of its sections."""
 MAKE_ROLLOUT = {"make rollout": "runbook apply parameters/lab.yml --yes"}
 """What the target runs once the lab is up."""
 TYPED = {
@@ -92,7 +105,7 @@ def check_a_cluster(reader: Reader) -> None:
 
 
 @scene
-def back_up_and_restore(reader: Reader) -> None:
+def back_up(reader: Reader) -> None:
     orders = "INSERT INTO shop.orders SELECT seq, CONCAT('item ', seq) FROM seq_1_to_2000"
     table = "CREATE TABLE shop.orders (id INT PRIMARY KEY, item VARCHAR(40))"
     sql(reader, "CREATE OR REPLACE DATABASE shop", table, orders)
@@ -101,7 +114,7 @@ def back_up_and_restore(reader: Reader) -> None:
     reader.declare("backups:")
     reader.follow("runbook backup parameters")
     reader.follow("runbook backup verify")
-    reader.follow("--timers", instead={" --install": ""})
+    reader.follow("--install\n", instead={" --install": ""})
     reader.run("runbook backup parameters/mine.yml")
     reader.follow("prune")
 
@@ -146,7 +159,7 @@ def export_the_apps(reader: Reader) -> None:
 def set_a_flag(reader: Reader) -> None:
     with only_for_now(reader):
         reader.declare("maxClientCnxns")
-        reader.follow("runbook plan")
+        reader.follow("--chapters 1")
 
 
 @scene
@@ -270,11 +283,11 @@ def replace_a_host(reader: Reader) -> None:
         larger.kill(larger.node("node3"))
     reader.wait_for_status(3)
     reader.follow("runbook status", status=3)
-    reader.follow("cp parameters")
+    reader.run("cp parameters/mine.yml parameters/before.yml")
     hosts = yaml.safe_load(reader.site_file.read_text(encoding="utf-8"))["hosts"]
     reader.declare({"hosts": [*hosts[:2], *yaml.safe_load(reader.page.code("name: node4"))["hosts"]]})
     reader.follow("-p lost=node3")
-    reader.follow("--mode apply")
+    reader.follow("--plan last")
     reader.follow("# afterwards")
 
 
@@ -282,4 +295,4 @@ def page_of(name: str) -> Path:
     """Return the page of a scene."""
     if name == "tutorial":
         return ROOT / "docs" / "tutorial.md"
-    return ROOT / "docs" / "how-to" / f"{name}.md"
+    return ROOT / "docs" / "how-to" / f"{PART_OF.get(name, name)}.md"

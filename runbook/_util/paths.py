@@ -84,7 +84,7 @@ class NotLocal(ValueError):
 
 
 LOCAL_HINT = "name a path on this machine"
-STORE_HINT = "name a directory on this machine, and copy it as docs/how-to/keep-backups-off-site.md describes"
+STORE_HINT = "name a directory on this machine, and copy it as docs/how-to/nightly-backups.md describes"
 _VARIABLE = re.compile(r"\$[A-Z_{(]|(?<![^/])\$[a-z]|%[A-Za-z_]{3,}%|^%[a-z]/|\{\{|`[^`]+`")
 """A variable or command of a shell, Windows, systemd or Jinja."""
 _NAME_WITH_COLON = re.compile(

@@ -1,4 +1,4 @@
-"""The blocks of docs/how-to/keep-backups-off-site.md with the real rclone. The remote is a directory.
+"""The off-site blocks of docs/how-to/nightly-backups.md with the real rclone. The remote is a directory.
 
 Each test runs with the system's rclone, which is 1.60.1 on Debian 12, and with a current one from conda-forge.
 """
@@ -21,8 +21,8 @@ from tests.support import guide
 from tests.support.programs import conda_forge
 from tests.support.samples.backups import CORRUPT, WHOLE, made
 
-PAGE = "keep-backups-off-site"
-COPY = guide.blocks(PAGE, "Copy the store")[0]
+PAGE = "nightly-backups"
+COPY = guide.blocks(PAGE, "Copy the store off site")[0]
 LIST, REMOVE = guide.blocks(PAGE, "Remove old backups from the copy")
 
 

@@ -1,4 +1,4 @@
-"""docs/how-to/replay-the-binary-log.md, by its own blocks, on the real MySQL 5.7."""
+"""The replay in docs/how-to/restore.md, by its own blocks, on the real MySQL 5.7."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.lab.restore_desk import Desk
 
 pytestmark = pytest.mark.long(part="backups")
 
-PAGE = "replay-the-binary-log"
+PAGE = "restore"
 ORDERS = "SELECT * FROM {}.orders ORDER BY id"
 ACCOUNTS = "SELECT user, host FROM mysql.user ORDER BY 1, 2"
 
@@ -72,7 +72,7 @@ def test_rows_written_after_the_backup_come_back(lab: Lab, ask: Ask, tmp_path: P
             assert server.sql("SELECT * FROM blog.posts") == [(1,)]
             assert server.sql("SELECT * FROM shop.orders WHERE id = 7") == []
             assert server.sql(ACCOUNTS) == accounts
-            [copy_back] = guide.blocks("restore", "Bring deleted rows back", "sql")
+            [copy_back] = guide.blocks(PAGE, "Bring deleted rows back", "sql")
             server.sql(*copy_back.split(";")[:-1])
         assert server.sql(ORDERS.format("shop")) == [*earlier, *sorted(later.committed)]
 

@@ -1,4 +1,4 @@
-"""The commands of docs/how-to/move-the-data.md bring data from the lab to Kubernetes and to Compose."""
+"""The commands of docs/how-to/export-the-apps.md bring data from the lab to Kubernetes and to Compose."""
 
 from __future__ import annotations
 
@@ -24,14 +24,15 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
 from tests.lab.kubernetes.cluster import Cluster, running_cluster
+from tests.support import guide
 from tests.support.lab.asking import Ask
 from tests.support.lab.chapters import Operate
 from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")
 
-PAGE = (Path(__file__).parents[2] / "docs/how-to/move-the-data.md").read_text()
-DECIDE, PREPARE, PACK, FILL, START, COMPOSE = re.findall(r"(?s)```\w+\n(.*?)```", PAGE)
+SECTION = guide.section("export-the-apps", "Move the data")
+DECIDE, PREPARE, PACK, FILL, START, COMPOSE = re.findall(r"(?s)```\w+\n(.*?)```", SECTION)
 DEFINE_PACK = PACK.partition("\npack 198")[0]
 
 FILES = """

@@ -29,6 +29,7 @@ from tests.lab.kubernetes import proxies
 from tests.lab.kubernetes.cluster import Cluster, running_cluster
 from tests.lab.kubernetes.proxies import OldNetwork
 from tests.lab.test_export_move import Workstation
+from tests.support import guide
 from tests.support.lab.chapters import is_settled
 from tests.support.programs import conda_forge
 
@@ -37,9 +38,9 @@ pytestmark = pytest.mark.long(part="export")
 Json = dict[str, Any]
 Table = dict[tuple[str, str], str]
 
-PAGE = (Path(__file__).parents[2] / "docs/how-to/move-one-app.md").read_text()
-DECIDE, DECIDE_MOVE = map(yaml.safe_load, re.findall(r"(?s)```yaml\n(.*?)```", PAGE))
-SAVE, PREPARE, MOVE, FORWARD, RESTORE, MOVE_BACK = re.findall(r"(?s)```sh\n(.*?)```", PAGE)
+SECTION = guide.section("export-the-apps", "Move one app at a time")
+DECIDE, DECIDE_MOVE = map(yaml.safe_load, re.findall(r"(?s)```yaml\n(.*?)```", SECTION))
+SAVE, PREPARE, MOVE, FORWARD, RESTORE, MOVE_BACK = re.findall(r"(?s)```sh\n(.*?)```", SECTION)
 GATEWAY_API = os.environ.get("RUNBOOK_CONTRACT_GATEWAY_API")
 
 NAMES = ("web", "api", "db")

@@ -1,4 +1,4 @@
-"""docs/how-to/keep-backups-off-site.md, word for word: the workstation is lost, and a copy by SFTP is left."""
+"""The guides to the copy off site, word for word: the workstation is lost, and a copy by SFTP is left."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from tests.support.lab.chapters import Operate
 
 pytestmark = pytest.mark.long(part="backups")
 
-PAGE = "keep-backups-off-site"
 REMOTE = "node3"
 """Its sshd is the other place. The copy is in the home directory of root."""
 ORDERS = "SELECT * FROM shop.orders ORDER BY id"
@@ -72,7 +71,7 @@ def intact_in_the_copy(machine: Workstation) -> list[str]:
 
 
 def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server: Server) -> None:
-    copy, nightly = guide.blocks(PAGE, "Copy the store")
+    copy, nightly = guide.blocks(GUIDE, "Copy the store off site")
     with workstation.started(lab) as old:
         old.take_over(server.site_file)
         create_remote(old)
@@ -87,11 +86,11 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
 
         old.put({f"{HOME}/copy-backups.sh": copy})
         old.run(nightly)
-        proof = old.follow(PAGE, "Prove the copy")
+        proof = old.follow(GUIDE, "Prove the copy")
         assert f"Proved of backup {second}: database, znodes" in proof.replace("znodes, database", "database, znodes")
 
         old.run("runbook backup prune /srv/backups --keep-last 1 --last-copies --yes")
-        old.follow(PAGE, "Remove old backups from the copy")
+        old.follow(GUIDE, "Remove old backups from the copy")
         old.run(f"for file in /srv/backups/files/*/*; do echo >>$file; done; {nightly}", status=1)  # a bad disk
         assert intact_in_the_copy(old) == [second]
 
@@ -105,6 +104,6 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
         new.run('test -z "$(ls -A)"; test ! -e /srv/backups; mkdir /root/told')
         new.put({"/root/backup.key": key})
         create_remote(new)
-        fetch, _, from_files, restore = guide.blocks(PAGE, "Restore without the workstation")
+        fetch, _, from_files, restore = guide.blocks("recover", "Restore without the workstation")
         new.run(fetch + from_files + restore)
     assert server.sql(ORDERS) == saved

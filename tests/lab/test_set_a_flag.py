@@ -1,4 +1,4 @@
-"""docs/how-to/set-a-flag.md on nodes: each daemon gets the guide's setting, reports it, and loses it again."""
+"""docs/how-to/change-a-cluster.md on nodes: each daemon gets the guide's setting, reports it, and loses it again."""
 
 from __future__ import annotations
 
@@ -16,14 +16,13 @@ import yaml
 from rehearsal import Lab, Node
 from runbook.site import Site
 from runbook.site.declared import DECLARED_IN, DaemonRole
+from tests.support import guide
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Journal, Operate, changed, is_settled
-from tests.support.paths import CHECKOUT
 
 pytestmark = pytest.mark.long(part="changes")
 
-GUIDE = (CHECKOUT / "docs/how-to/set-a-flag.md").read_text()
-OF_SITE, OF_HOST = map(yaml.safe_load, re.findall(r"(?ms)^```yaml\n(.*?)^```", GUIDE))
+OF_SITE, OF_HOST = map(yaml.safe_load, guide.blocks("change-a-cluster", "Set a flag", "yaml"))
 
 
 def answer(address: str, port: int, path: str) -> Any:

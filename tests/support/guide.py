@@ -22,3 +22,11 @@ def blocks(page: str, heading: str, language: str = "sh") -> list[str]:
             found.append(textwrap.dedent(part["code"]))
     assert found, f"{page}.md has no block of {language} below {heading!r}"
     return found
+
+
+def section(page: str, heading: str) -> str:
+    """Return the text below a heading of the second level, with its subsections."""
+    text = (_GUIDES / f"{page}.md").read_text(encoding="utf-8")
+    _, found, rest = text.partition(f"\n## {heading}\n")
+    assert found, f"{page}.md has no section {heading!r}"
+    return rest.partition("\n## ")[0]

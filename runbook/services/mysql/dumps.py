@@ -50,7 +50,7 @@ class ContainedServer:
         host = DataHost.ask(hosts)
         if isinstance(host.problem, HostUnreachable):
             way_out = f"if {name} is lost, set mysql.host to another host, roll out chapter 6, and restore the database"
-            host.problem.hint = f"{host.problem.hint or 'bring it back'}; {way_out} (docs/how-to/move-mysql.md)"
+            host.problem.hint = f"{host.problem.hint or 'bring it back'}; {way_out} (docs/how-to/own-apps.md)"
         if host.problem:
             raise host.problem
         running = [container for container in host.of_app(site) if container.running]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ import yaml
 from runbook.export import run
 from runbook.export.reading import sources
 from runbook.services.common.http.client import Endpoint
+from tests.support import guide
 from tests.support.programs import conda_forge
 from tests.support.programs import kubernetes as real_kubernetes
 from tests.support.samples.export import Json, docker
@@ -24,10 +24,13 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning"),  # the server signs for itself
 ]
 
-PAGE = (Path(__file__).parents[3] / "docs/how-to/export-the-apps.md").read_text()
-(APP,), (DECISIONS, PATCH), (EXPORT, _, APPLY, _), (*_, APPLIED) = (
-    re.findall(rf"(?s)```{language}\n(.*?)```", PAGE) for language in ("json", "yaml", "sh", "text")
-)
+PAGE = "export-the-apps"
+(APP,) = guide.blocks(PAGE, "1. Export", "json")
+(EXPORT,) = guide.blocks(PAGE, "1. Export")
+(DECISIONS,) = guide.blocks(PAGE, "2. Decide, and repeat", "yaml")
+(PATCH,) = guide.blocks(PAGE, "3. Add your own patches", "yaml")
+APPLY, _ = guide.blocks(PAGE, "5. Start, and compare")
+(APPLIED,) = guide.blocks(PAGE, "5. Start, and compare", "text")
 TOLERATIONS = [{"key": "public", "operator": "Exists"}]
 VOLUMES = "volumes: {/logs: scratch, /ca: node, /certs: image}, secret_files: [/certs/site.key]"
 

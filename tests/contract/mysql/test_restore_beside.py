@@ -252,7 +252,7 @@ def test_a_replay_with_confused_names_leaves_the_live_database_alone(shop: Bench
 
     [(directory,)] = shop.sql("SELECT @@datadir")
     (tmp_path / "MYSQL_ROOT_PASSWORD").write_text(ROOT.password.reveal())
-    script = guide.blocks("replay-the-binary-log", "Replay")[1].partition("<<'END'\n")[2].removesuffix("END\n")
+    script = guide.blocks("restore", "Replay")[1].partition("<<'END'\n")[2].removesuffix("END\n")
     script = script.replace("/run/runbook", str(tmp_path)).replace("/var/lib/mysql", directory)
     script = script.replace("mysql -u", f"mysql --no-defaults -h127.0.0.1 -P{shop.mysqld.port} -u")
     script = script.replace("@localhost", "@127.0.0.1")  # this server has no socket

@@ -29,7 +29,7 @@ from tests.support.programs import conda_forge
 
 from . import mysql57
 
-GUIDE = "back-up-and-restore"
+GUIDE = "nightly-backups"
 HOME = "/root/cluster"
 """The working directory."""
 _NOTIFY = '#!/bin/sh\ncp "$1/record.json" /root/told/.new.$$ && mv /root/told/.new.$$ "/root/told/$(date +%s%N)"\n'
@@ -64,17 +64,17 @@ class Workstation:
         self.container.put_archive("/", pack(entries))
 
     def take_over(self, site_file: Path) -> None:
-        """Create the working directory with these parameters as `mine.yml`, and do what "State it once" says."""
+        """Create the working directory with these parameters as `mine.yml`, and do what "Add backups to a parameter file" says."""
         site, data = Site.load(site_file), yaml.safe_load(site_file.read_text())
         self.run(f"runbook init . --host {site.hosts[0].address} --name mine --ssh-config none; mkdir /root/told")
         data["ssh"] |= {"key": "~/.ssh/id_ed25519", "known_hosts": "~/.ssh/known_hosts"}
         data["notify"] = "/usr/local/bin/notify"
-        self.follow(GUIDE, "State it once")
+        self.follow(GUIDE, "Add backups to a parameter file")
         for name in ("password", "root_password"):
             file = f"mine.secrets/RUNBOOK_MYSQL_{name.upper()}"
             data["mysql"][name] = f"file:{file}"
             self.put({f"{HOME}/parameters/{file}": getattr(site.mysql, name).resolve().reveal()})
-        (stated,) = guide.blocks(GUIDE, "State it once", "yaml")
+        (stated,) = guide.blocks(GUIDE, "Add backups to a parameter file", "yaml")
         self.put({f"{HOME}/parameters/mine.yml": yaml.safe_dump(data) + stated})
 
     def told(self) -> list[dict[str, Any]]:

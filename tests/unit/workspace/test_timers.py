@@ -170,7 +170,7 @@ def test_other_uses_of_init_are_refused() -> None:
 
 
 def test_the_recommended_rules_keep_the_backup_before_an_accident() -> None:
-    (stated,) = guide.blocks("back-up-and-restore", "State it once", "yaml")
+    (stated,) = guide.blocks("nightly-backups", "Add backups to a parameter file", "yaml")
     assert yaml.safe_load(stated)["backups"]["keep"] == KEEP
     assert stated.splitlines()[-1] in layout.parameters("test", ["127.0.0.1"], None, None)
     state(keep=KEEP)
