@@ -1,4 +1,4 @@
-"""The same clients reach the same ports under Marathon, on Kubernetes, and between the steps of move-one-app.md.
+"""The same clients reach the same ports under Marathon, on Kubernetes, and between the steps of a move.
 
 Kubernetes, CoreDNS, Traefik and Docker are real. Marathon and Mesos are doubles, and `kubernetes/proxies.py` stands in
 for marathon-lb, Mesos-DNS and virtual addresses. The doubles have no overlay network: its apps run only on Kubernetes.

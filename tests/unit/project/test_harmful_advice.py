@@ -14,7 +14,12 @@ import runbook
 from runbook.services.common import precautions
 
 PACKAGE = Path(runbook.__file__).parent
-PAGES = (PACKAGE.parent / "docs/troubleshooting.md", *sorted((PACKAGE.parent / "docs/how-to").glob("*.md")))
+DOCS = PACKAGE.parent / "docs"
+PAGES = (
+    DOCS / "troubleshooting.md",
+    *sorted(DOCS.glob("how-to/*.md")),
+    *(DOCS / f"reference/{name}.md" for name in ("apps", "chapters", "flags", "members", "notifications", "ssh")),
+)
 NEVER = r"(?!)"
 
 RULES = {
