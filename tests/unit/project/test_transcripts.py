@@ -54,5 +54,6 @@ def test_erased_progress_is_no_part_of_a_transcript():
 
 def test_every_place_has_output_and_a_scene() -> None:
     pages = {page: page.read_text("utf-8") for page in DOCS.rglob("*.md")}
-    assert {page for page, text in pages.items() if "<!-- output" in text} == set(map(page_of, SCENES))
+    with_places = {page for page, text in pages.items() if re.search(r"(?m)^ *<!-- output", text)}
+    assert with_places == set(map(page_of, SCENES))
     assert [page.name for page, text in pages.items() if re.search(r"```text\n *```", text)] == []
