@@ -162,7 +162,7 @@ example: new-nodes lab ## renew the record in outputs/example; recreates the lab
 .PHONY: transcripts
 transcripts: new-nodes lab ## renew the output in the guides, or of SCENES; recreates the lab's nodes, which lose their data
 	$(call need,unshare:util-linux mount hostname age createrepo_c:createrepo-c openssl ssh-keygen:openssh-client)
-	$(BIN)/python -m docs.transcripts $(SCENES)
+	$(BIN)/python -m docs.transcripts $(or $(SCENES),$(PAGES))
 
 .PHONY: open
 open: environment ## JupyterLab on copies of the notebooks, with a start page and a record

@@ -20,7 +20,8 @@ class ReleasedChapterType(OpensParameterFile):
 
     def __setattr__(cls, name: str, value: Any) -> None:
         if isinstance(vars(cls).get(name), _OpenChapter):
-            ChapterRun.open_chapter = value
+            if not isinstance(value, _OpenChapter):  # which `mock.patch` puts back when it ends
+                ChapterRun.open_chapter = value
             return
         super().__setattr__(name, value)
         if name == "number":

@@ -24,7 +24,7 @@ def status(site_file: str | Path) -> Table:
     """
     site = Site.load(site_file)
     try:
-        cluster = ClusterStatus.ask(site)
+        cluster = ClusterStatus.ask(site, is_awaited=True)
     except RunbookError as error:
         state = Severity.UNKNOWN
         rows = [_row("cluster", state, str(error))]

@@ -19,7 +19,7 @@ from runbook.remote.gates.limit import HostLimit
 from runbook.remote.hosts import Hosts
 from runbook.remote.presence import Presence
 from runbook.rollout.resuming.scope import Scope
-from runbook.services.common.daemon import fitting, znodes
+from runbook.services.common.daemon import writing, znodes
 from runbook.services.marathon.apps.deployments import AppStep
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.mesos.master.checks import MasterEnsemble
@@ -120,7 +120,7 @@ def _only_the_own_process(patch: pytest.MonkeyPatch) -> None:
 
 
 def _no_exclusion(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(fitting, "_is_excluded", lambda desired, flags: False)
+    patch.setattr(writing, "_is_excluded", lambda desired, flags: False)
 
 
 def _no_limit(patch: pytest.MonkeyPatch) -> None:

@@ -52,13 +52,14 @@ class ClusterStatus:
     comparisons: tuple[Comparison, ...] = ()
 
     @classmethod
-    def ask(cls, site: Site, *, explain: bool = False, compare: bool = True) -> ClusterStatus:
+    def ask(cls, site: Site, *, explain: bool = False, compare: bool = True, is_awaited: bool = False) -> ClusterStatus:
         """Ask all services and read the hosts, at once. What does not answer is reported; raises SecretError.
 
         With `explain`, a part that is not well starts the search for causes, which gives `diagnosis`, and with
         `compare` also `comparisons`. An operator waits for that, so a daemon counts as silent after `PATIENCE` seconds.
+        `is_awaited` sets that limit without the search.
         """
-        with ClusterReading(site, patience=PATIENCE if explain else None) as cluster:
+        with ClusterReading(site, patience=PATIENCE if explain or is_awaited else None) as cluster:
             status = _look_at(cluster, explain=explain)
             if not explain or _are_well(status.parts):
                 return status

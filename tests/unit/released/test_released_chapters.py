@@ -62,3 +62,9 @@ def test_the_names_with_an_underscore_and_current_work(tmp_path: Path, monkeypat
     assert own._await == own.wait_until
     own.close()
     assert Chapter.current is None
+
+
+def test_current_can_be_patched() -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Chapter, "current", None)
+    assert Chapter.current is None
