@@ -130,7 +130,7 @@ class MesosMasters(MesosChapter):
             return False
 
     def _leader_last(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
-        """Return the stopped masters, then the standbys, then the leader, so that there is only one election."""
+        """Return the hosts in the order of `MasterEnsemble.order`: the standbys come before the leader."""
         return MasterEnsemble.ask(self.site, self.members).order(hosts)
 
     def _has_replica_online(self, host: HostParameters) -> CheckOutcome:
