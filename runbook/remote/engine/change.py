@@ -29,7 +29,7 @@ class Change:
 
     # What the script needs.
     observed: str = ""
-    """The state that the script must still find when it runs, such as the hash of a file (compare and swap)."""
+    """What the plan saw, for the script or a guard: for instance the hash that a file must still have."""
     content: bytes | None = field(default=None, repr=False)
     """The new content of a file."""
     attributes: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False, kw_only=True)

@@ -126,7 +126,10 @@ class CallRestarts:
             report.lines.append(f"{first(hosts, 20)}: {text}")
 
     def _failed_on(self, run: HostRun, report: RollbackReport) -> list[OpenRestart]:
-        """Return the restarts of a host that have failed, and those whose daemons share a new file with them."""
+        """Return the restarts of a host that have failed, and those whose daemons share a new file with them.
+
+        Each has in `failed` the instance of its daemon that the rollback must replace.
+        """
         restarts = self.open_on(run)
         if due := [restart for restart in restarts if restart.failed is not None]:
             return due

@@ -11,7 +11,7 @@ execution, and the next wave is planned from the output. A fact that only anothe
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
@@ -490,28 +490,26 @@ class HostRun:
 
     def _plan(self) -> None:
         """Plan the remaining steps; in apply mode up to the first one whose state a pending change may alter."""
-        self._wave, self.ahead = [], []
-        pending: dict[str, Step] = {}
+        self._wave = []
+        self.ahead = []
+        touched: dict[str, Step] = {}  # each path that is going to change, with the first step that changes it
         for run in self._left:
-            altered_by = _altered_by(run.step, pending)
+            altered_by = _altered_by(run.step, touched)
             if altered_by is not None and self.mode is Mode.APPLY:
-                for later in self._left[len(self._wave) :]:
-                    if change := later.plan_ahead(frozenset(pending)):
-                        self.ahead.append((later.step, change))
+                self._plan_later_gates(frozenset(touched))
                 break
             error = None
             try:
                 # In verify mode nothing is going to change.
-                run.change = run.plan(NOTHING if self.mode is Mode.VERIFY else frozenset(pending))
+                run.change = run.plan(NOTHING if self.mode is Mode.VERIFY else frozenset(touched))
             except StepFailed as failure:
                 if altered_by is None:
-                    self._refuse(run, failure, frozenset(pending))
+                    self._refuse(run, failure, frozenset(touched))
                     break
-                run.change, error = None, failure  # the pending change may remove the cause
-            if run.pending and run.pending.chosen:
-                record_choice(of_step(self.host, run.step.label), run.pending.chosen)
-            for path in run.step.touches if run.pending else ():
-                pending.setdefault(path, run.step)
+                run.change = None
+                error = failure  # the earlier change may remove its cause
+            if run.pending:
+                self._note_change(run.step, run.pending, touched)
             if self.mode is Mode.APPLY:
                 self._wave.append(run)
             else:
@@ -519,6 +517,19 @@ class HostRun:
         if self.mode is Mode.APPLY and not self.changes:
             for run in self._wave:
                 self._accept(run)
+
+    def _plan_later_gates(self, touched: frozenset[str]) -> None:
+        """Find the changes after the wave whose gates must be approved before it."""
+        for later in self._left[len(self._wave) :]:
+            if change := later.plan_ahead(touched):
+                self.ahead.append((later.step, change))
+
+    def _note_change(self, step: Step, change: Change, touched: dict[str, Step]) -> None:
+        """Record what a step has chosen, and add its paths to `touched`."""
+        if change.chosen:
+            record_choice(of_step(self.host, step.label), change.chosen)
+        for path in step.touches:
+            touched.setdefault(path, step)
 
     def _refuse(self, run: _StepRun, error: StepFailed, pending: frozenset[str]) -> None:
         """Fail a step that cannot be planned. The steps before it still run, unless a later one `withholds` a path."""
@@ -531,12 +542,7 @@ class HostRun:
     def _predict(self, run: _StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
         """Set the result of a step in plan or verify mode."""
         summary, diff = (run.change.summary, run.change.diff) if run.change else ("", "")
-        awaited = altered_by.label if altered_by is not None else ""
-        if self.mode is Mode.PLAN and run.pending:
-            if not awaited and any(path.startswith("/") for path in run.step.touches):
-                awaited = self.installing
-            if ANYTHING in run.step.touches:
-                self.installing = self.installing or run.step.label
+        awaited = self._awaited_step(run, altered_by)
         if awaited and (error or self.mode is Mode.PLAN):
             summary = unknown_until(awaited, error.message if error else summary)
         if run.change and run.change.uploads and self.session.login.relay:
@@ -550,6 +556,17 @@ class HostRun:
         is_open = bool(awaited) or (run.change is not None and run.change.uncertain)
         uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
         self._finish(run, status, summary, diff, uncertain=uncertain)
+
+    def _awaited_step(self, run: _StepRun, altered_by: Step | None) -> str:
+        """Return the label of a step whose change may outdate this prediction, if any. Keeps `installing` current."""
+        awaited = altered_by.label if altered_by is not None else ""
+        if self.mode is not Mode.PLAN or not run.pending:
+            return awaited
+        if not awaited and any(path.startswith("/") for path in run.step.touches):
+            awaited = self.installing
+        if ANYTHING in run.step.touches and not self.installing:
+            self.installing = run.step.label
+        return awaited
 
     def _judge(self, transcript: Transcript) -> bool:
         """Set the results of the wave, and the states of the steps after it, as far as the transcript goes.
@@ -565,12 +582,7 @@ class HostRun:
             for run in takewhile(lambda run: run.attempted is None, self._left):
                 self._accept(run)
         for run in self._left:
-            scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
-            if failed := next((frame for frame in scripts if frame.status), None):
-                assert run.change is not None
-                self.failed_scripts.add(run.step.label)
-                run.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
-                self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {run.output}"), run)
+            if self._fail_if_script_failed(run, frames):
                 return False
             probe = frames.get(f"probe-{run.index}")
             if probe is None or probe.status is None:
@@ -584,6 +596,18 @@ class HostRun:
             elif not confirmed:
                 self._skip_after_failure([run])
         return confirmed
+
+    def _fail_if_script_failed(self, run: _StepRun, frames: Mapping[str, Frame]) -> bool:
+        """End the run at a step whose upload or script has exited with an error. Return whether it has."""
+        scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
+        failed = next((frame for frame in scripts if frame.status), None)
+        if failed is None:
+            return False
+        assert run.change is not None
+        self.failed_scripts.add(run.step.label)
+        run.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
+        self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {run.output}"), run)
+        return True
 
     def _settle(self, run: _StepRun) -> bool:
         """Set the result of a step from its last probe. Return False if the step failed."""

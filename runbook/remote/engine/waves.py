@@ -139,11 +139,12 @@ class Waves:
         if run.preconditions and not alone:
             return False  # the new plan has brought them, and other hosts are being changed right now
         try:
-            return require([*conditions, *run.preconditions])
+            held_at_once = require([*conditions, *run.preconditions])
         except CheckFailed as error:
             self.stopped = error
             run.skip(f"not changed: {error.message}")
             return False
+        return held_at_once  # after a wait, the plan is too old
 
     def _look_again(self, run: HostRun) -> None:
         if self._looks[run.host] > ROUNDS:

@@ -1,6 +1,6 @@
 """Steps as data: golden/steps.yml has the change that each step plans on a host, golden/scripts/ has its script.
 
-After an intended change of a script, run `python tests/unit/steps/test_steps_golden.py` and read the diff.
+After an intended change of a script, run `python -m tests.unit.steps.test_steps_golden` and read the diff.
 """
 
 from __future__ import annotations
@@ -146,7 +146,8 @@ def test_every_kind_of_step_has_cases() -> None:
 
 
 if __name__ == "__main__":
+    scripts = {changing: script_of(changing) for changing in CHANGES}
     for old in (GOLDEN / "scripts").iterdir():
         old.unlink()
-    for changing in CHANGES:
-        (GOLDEN / "scripts" / f"{changing}.sh").write_text(script_of(changing))
+    for changing, script in scripts.items():
+        (GOLDEN / "scripts" / f"{changing}.sh").write_text(script)

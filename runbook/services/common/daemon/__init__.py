@@ -11,8 +11,9 @@ slave and Marathon share those of this package, and differ only in their `flag_s
 3. Cost: `costs.costed` adds the gates of those changes to a plan, and `costs.refuse_identity_changes` only refuses.
    The daemon has its rows in `costs.COSTS`.
 4. Write: the steps of the daemon's `writing`. Its `settings_to_write` are judged before a file changes.
-5. Restart: `plan_on` of `steps.ConfiguredDaemon`, ZooKeeper's `ManagedMember` or Docker's `DockerService`. It costs the
-   daemon's `restart.settings_to_activate`, whoever wrote them; `guarded` in that module adds the other gates.
+5. Restart: `plan_on` of `steps.ConfiguredDaemon`, `zookeeper.daemon.ManagedMember` or `docker.steps.DockerService`. It
+   costs the daemon's `restart.settings_to_activate`, whoever wrote them. The function or method `guarded` in that
+   module adds the other gates.
 6. Check: `Hosts.rolling` changes no further host until the service's `is_back` holds (Docker: `recovered`).
 7. Roll back: if the daemon no longer works, the engine's `Rollback.make` restores its files and starts it again.
    The step of stage 5 supplies `read_daemon` and `plan_rollback`.

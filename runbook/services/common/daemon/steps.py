@@ -271,11 +271,18 @@ class ConfiguredDaemon(PackagedDaemon):
             return reasons
         flags = self._read(host)
         reasons = [reason for reason in reasons if not _is_unread(reason, flags)]
-        if pending.intersection(reasons) or not all(map(self.flags.reads, reasons)):
-            return reasons
-        if flags.is_parsed and waiting_flags(flags, self._named) and not running_differences(flags, self._named):
-            return []  # only foreign flags have changed
+        if pending.intersection(reasons):
+            return reasons  # this run changes a file or the package
+        if not all(map(self.flags.reads, reasons)):
+            return reasons  # more than flags has changed, such as the unit
+        if self._only_foreign_flags_wait(flags):
+            return []
         return reasons
+
+    def _only_foreign_flags_wait(self, flags: Flags) -> bool:
+        if not flags.is_parsed:
+            return False
+        return bool(waiting_flags(flags, self._named)) and not running_differences(flags, self._named)
 
 
 def _is_unread(path: str, flags: Flags) -> bool:

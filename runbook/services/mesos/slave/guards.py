@@ -72,5 +72,5 @@ class SlaveGuard:
             hint = "apply section 3.2, which asks whether these tasks may end"
             return CheckOutcome(False, interruption, hint=hint, final=True)
         if self.observe is not None:
-            self.observe(forecast)
+            self.observe(forecast)  # these are the tasks that must still run after the restart
         return CheckOutcome(True, "no known setting differs from its registration")

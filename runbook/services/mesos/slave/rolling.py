@@ -182,7 +182,10 @@ class RollingSlaves:
         return CheckOutcome(were_approved, text, hint=hint, final=True)
 
     def works(self, host: HostParameters) -> CheckOutcome:
-        """Check that a slave is registered, and report on its tasks. A rollback brings back none that has ended."""
+        """Check that a slave is registered, and report on its tasks. A rollback brings back none that has ended.
+
+        Like `is_back`, it notes on the host which tasks the restart has ended.
+        """
         outcome = registration(self.hosts.only(host.name), or_deactivated=True)
         if outcome.holds and host.name in self.restarted:
             return replace(outcome, text=self.is_back(host).text)
