@@ -6,18 +6,15 @@ import shlex
 from datetime import UTC, datetime
 from pathlib import Path
 
-import pandas as pd
-
 from runbook.errors import RunbookError
 from runbook.findings import Severity
 from runbook.secrets import redact
 from runbook.services.overview.status import ClusterStatus
 from runbook.site import Site
-from runbook.views.marks import MARKS
-from runbook.views.tables import Table
+from runbook.workspace.state import StatusPanel
 
 
-def status(site_file: str | Path) -> Table:
+def status(site_file: str | Path) -> StatusPanel:
     """Return the rows of `runbook status`, with the time of the reading. Raises ParameterError.
 
     A cluster that cannot be asked gives a row with the reason, so that the page opens all the same.
@@ -27,16 +24,12 @@ def status(site_file: str | Path) -> Table:
         cluster = ClusterStatus.ask(site, is_awaited=True)
     except RunbookError as error:
         state = Severity.UNKNOWN
-        rows = [_row("cluster", state, str(error))]
+        rows = [("cluster", state, str(error))]
     else:
         state = cluster.state
-        rows = [_row(part.part, part.state, part.summary) for part in cluster.parts]
-        rows += [_row("not seen", Severity.UNKNOWN, reason) for reason in cluster.not_seen]
+        rows = [(part.part, part.state, part.summary) for part in cluster.parts]
+        rows += [("not seen", Severity.UNKNOWN, reason) for reason in cluster.not_seen]
     caption = f"{site.name}: {state} at {datetime.now(UTC):%Y-%m-%d %H:%M} UTC"
     if state is not Severity.OK:
         caption += f"; for the cause, run: runbook status {shlex.quote(str(site_file))}"
-    return Table(pd.DataFrame(rows, columns=["part", "state", "summary"]), caption, states=("state",))
-
-
-def _row(part: str, state: Severity, summary: str) -> tuple[str, str, str]:
-    return part, f"{MARKS[state].symbol} {state}", redact(summary)
+    return StatusPanel(caption, tuple((part, state, redact(summary)) for part, state, summary in rows))

@@ -35,7 +35,8 @@ def notebook_problems(mode: object, yes: object, active_checks: object, accepted
         problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
     for name, value in {"yes": yes, "active_checks": active_checks}.items():
         if not isinstance(value, bool):
-            problems.append(Problem(NOTEBOOK, 0, name, f"expected true or false, got {value!r}", "use True or False"))
+            hint = "use True or False, with the capital letter and without quotes"
+            problems.append(Problem(NOTEBOOK, 0, name, f"expected true or false, got {value!r}", hint))
     if not is_interactive():
         problems += unknown(injected_names(), accepted, NOTEBOOK)
     return problems

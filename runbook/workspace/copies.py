@@ -18,8 +18,7 @@ from runbook.records import files, journal, record
 from runbook.rollout.kernels.engine import assignments, has_parameters
 from runbook.rollout.notebooks import KERNEL, needs
 from runbook.site import Site
-from runbook.views.tables import Table
-from runbook.workspace.state import WorkspaceState, chapters
+from runbook.workspace.state import StatusPanel, WorkspaceState, chapters
 
 START = "start.ipynb"
 """The name of the start page."""
@@ -35,7 +34,7 @@ _STATE = "from runbook import workspace\n\nworkspace.chapters()"
 
 
 def create(
-    site: Site, mode: str, notebooks: Path, directory: Path, status: Callable[[Path], Table] | None = None
+    site: Site, mode: str, notebooks: Path, directory: Path, status: Callable[[Path], StatusPanel] | None = None
 ) -> list[str]:
     """Copy the notebooks into the directory of a record, and add the start page with the cluster's `status`.
 
@@ -133,13 +132,13 @@ def _is_used(copy: NotebookNode, original: NotebookNode) -> bool:
     return any(cell.get("execution_count") for cell in copy.cells) or texts(copy) != texts(original)
 
 
-def _outputs(shown: Table | WorkspaceState | None) -> list[NotebookNode]:
+def _outputs(shown: StatusPanel | WorkspaceState | None) -> list[NotebookNode]:
     if shown is None:
         return []
     return [new_output("display_data", data={"text/html": shown._repr_html_(), "text/plain": repr(shown)})]
 
 
-def _start_page(site: Site, mode: str, directory: Path, status: Table | None) -> NotebookNode:
+def _start_page(site: Site, mode: str, directory: Path, status: StatusPanel | None) -> NotebookNode:
     """Return the start page. Its cells have their first outputs already, because JupyterLab runs none by itself."""
     page: NotebookNode = new_notebook(
         cells=[

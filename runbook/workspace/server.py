@@ -27,8 +27,8 @@ from runbook.rollout.kernels import jupyter_environment
 from runbook.rollout.recording import Recording
 from runbook.secrets import register
 from runbook.site import Site
-from runbook.views.tables import Table
 from runbook.workspace import copies, settings
+from runbook.workspace.state import StatusPanel
 
 PORT = 8888
 """JupyterLab's default port. If it is in use, the next free port is taken."""
@@ -43,7 +43,7 @@ def serve(
     notebooks: Path | None = None,
     outputs: Path | None = None,
     show: Callable[[str], None] = print,
-    status: Callable[[Path], Table] | None = None,
+    status: Callable[[Path], StatusPanel] | None = None,
 ) -> Path | None:
     """Run JupyterLab until it is shut down, or until Ctrl-C, SIGTERM or SIGHUP. Must be called in the main thread.
 

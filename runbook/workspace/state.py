@@ -142,10 +142,28 @@ class WorkspaceState:
         return (
             f'<div class="runbook-workspace mathjax_ignore"><p style="border-left:4px solid {Tone.GOOD.colour};'
             f'padding:.4em .8em;background:{Tone.GOOD.tint}">{step}{html.escape(action)}</p>'
-            f"<table>{_head('chapter', 'state', 'last run', '')}<tbody>{chapters}</tbody></table>"
+            f"<table>{_head('chapter', 'in this record', 'last run', '')}<tbody>{chapters}</tbody></table>"
             f"{others}"
             f"<table>{_head('host', 'address', 'roles')}<tbody>{hosts}</tbody></table></div>"
         )
+
+
+@dataclass(frozen=True, repr=False)
+class StatusPanel:
+    """The status of the cluster on the start page: the name, the state and the summary of each part.
+
+    Its styles are inline, because JupyterLab drops the style sheet of a `Table` from an output that it has not run.
+    """
+
+    caption: str
+    rows: tuple[tuple[str, str, str], ...]
+
+    def __repr__(self) -> str:
+        return "\n".join([self.caption, *(": ".join(row) for row in self.rows)])
+
+    def _repr_html_(self) -> str:
+        rows = "".join(_row(html.escape(part), _badge(state), html.escape(text)) for part, state, text in self.rows)
+        return f'<div class="mathjax_ignore"><p>{html.escape(self.caption)}</p><table>{rows}</table></div>'
 
 
 def chapters(directory: Path | None = None) -> WorkspaceState:

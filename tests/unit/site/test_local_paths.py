@@ -55,7 +55,7 @@ def test_a_store_must_be_local(text: str) -> None:
 
 
 def test_the_message_names_the_guide_and_no_password() -> None:
-    with pytest.raises(ParameterError, match="keep-backups-off-site") as refused:
+    with pytest.raises(ParameterError, match="nightly-backups") as refused:
         store("sftp://me:hunter22@nas/b")
     assert "hunter22" not in str(refused.value)
 
