@@ -8,6 +8,7 @@ from functools import partial
 
 from runbook._util.wording import plural
 from runbook.errors import StepFailed
+from runbook.events import Note, emit_note
 from runbook.facts import Unknown
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.step import Step
@@ -111,6 +112,7 @@ class RollingSlaves:
     restarted: dict[str, tuple[Forecast, set[str]]] = field(default_factory=dict)
     upgrade: bool = False
     refused: Mapping[str, StepFailed] = field(default_factory=dict)
+    _reported_losses: set[str] = field(default_factory=set, init=False)  # the names of their hosts
 
     def steps(self, host: HostParameters) -> Sequence[Step]:
         """Return the steps of a host, according to its current state."""
@@ -176,6 +178,7 @@ class RollingSlaves:
         if not ended:
             text = f"{registered.text}; none of its {plural(len(before.live), 'task')} was lost"
             return replace(registered, text=text)
+        self._reported_losses.add(host.name)
         were_approved = all(task.id in named_at_gate for task in ended)
         text = f"the restart of its slave ended {plural(len(ended), 'task')}: {'; '.join(map(str, ended))}"
         hint = f"read the log of {program} there; drain the other slaves before their restarts (drain_slaves)"
@@ -187,9 +190,13 @@ class RollingSlaves:
         Like `is_back`, it notes on the host which tasks the restart has ended.
         """
         outcome = registration(self.hosts.only(host.name), or_deactivated=True)
-        if outcome.holds and host.name in self.restarted:
-            return replace(outcome, text=self.is_back(host).text)
-        return outcome
+        if not outcome.holds or host.name not in self.restarted:
+            return outcome
+        was_reported = host.name in self._reported_losses
+        tasks = self.is_back(host)
+        if host.name in self._reported_losses and not was_reported:  # no one is shown the text of a check that holds
+            emit_note(Note.warning(f"{host.name}: {tasks.text}"))
+        return replace(outcome, text=tasks.text)
 
     @part_of_a_change()
     def _remember(self, before: Forecast, ended: Sequence[TaskRecord]) -> None:

@@ -330,6 +330,14 @@ def test_a_restart_that_ends_a_task_stops_the_rollout(rollout: Rollout, state: s
     assert (outcome.holds, str(MYSQL) in outcome.text) == (holds, not holds)
 
 
+@pytest.mark.parametrize(("state", "warnings"), [("TASK_RUNNING", 0), ("TASK_LOST", 1)])
+def test_a_rollback_that_came_too_late_for_a_task_warns_once(rollout: Rollout, emitted, state, warnings) -> None:
+    evaluated(rollout.begin(), RESTART)
+    rollout.end_mysql(state)
+    assert all(vars(rollout)["works"](SITE.hosts[0]).holds for _ in range(2))
+    assert [str(MYSQL) in event["text"] for event in emitted if event["event"] == "note"] == [True] * warnings
+
+
 def test_a_destroyed_container_counts_before_the_leader_knows(rollout: Rollout) -> None:
     evaluated(rollout.begin(), RESTART)
     rollout.log = DESTRUCTION.replace("mysql.ef222688-00b9-11f2-9942-0242c633644c", MYSQL.id)
