@@ -84,6 +84,7 @@ class Reader:
         print(f"$ {script.strip()}", flush=True)
         if not answer:
             script = f"exec </dev/null\n{script}"
+        script += "\nexit"  # keeps bash on the terminal: pexpect hangs up on a last command that closes its output
         command, environment = example.entering(self.home, "bash", "-ec", script)
         written, ended = pexpect.run(
             shlex.join(command),
