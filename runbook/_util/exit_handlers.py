@@ -6,6 +6,8 @@ In a handler of `atexit`, thread pools refuse work. A chapter needs them to comp
 from __future__ import annotations
 
 import atexit
+import gc
+import sys
 from collections.abc import Callable
 
 _handlers: list[Callable[[], None]] = []
@@ -28,3 +30,9 @@ def call_all() -> None:
     for handler in _handlers[::-1]:
         handler()
         unregister(handler)
+
+
+def skip_final_collection() -> None:
+    """Save up to half a second at the exit, by leaving the garbage to the operating system."""
+    if "duckdb" not in sys.modules:  # DuckDB 1.5 aborts Python 3.14 if its objects outlive the interpreter
+        gc.freeze()

@@ -6,7 +6,6 @@ Begin with `rollout`, which has `plan`, `apply` and `verify`.
 from __future__ import annotations
 
 import atexit
-import gc
 import sys
 from collections.abc import Mapping
 from difflib import get_close_matches
@@ -18,6 +17,7 @@ import click
 
 from runbook import __version__
 from runbook._released import checkout
+from runbook._util.exit_handlers import skip_final_collection
 from runbook._util.stdio import VISIBLE, robust_output
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
@@ -109,7 +109,7 @@ class Commands(click.Group):
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
         skip_iri_grammar()
-        atexit.register(gc.freeze)  # a final garbage collection would delay the exit by up to half a second
+        atexit.register(skip_final_collection)
         with robust_output():
             return super().main(*args, **kwargs)
 

@@ -7,7 +7,6 @@ record, which the next job for the site reports. It is the only process of the f
 from __future__ import annotations
 
 import atexit
-import gc
 import os
 import pkgutil
 import sys
@@ -24,6 +23,7 @@ from filelock import FileLock
 
 from runbook import chapters
 from runbook._util.concurrency import poll
+from runbook._util.exit_handlers import skip_final_collection
 from runbook._util.paths import upwards
 from runbook.errors import RecordError, RunbookError
 from runbook.fleet import health, sites
@@ -221,7 +221,7 @@ def main() -> None:
     """Run the server on the socket whose descriptor is the first argument, and in each forked process its job."""
     with fork_server.prepare() as control:
         _warm_up()
-        atexit.register(gc.freeze)  # a final garbage collection would delay each exit
+        atexit.register(skip_final_collection)
         request = fork_server.serve(control)
     if request is None:
         return

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from jupyter_client.manager import KernelManager
@@ -134,3 +135,9 @@ atexit.register(lambda: print(run_concurrently(abs, [-1, -2])))
 """
     ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert (ended.stdout, ended.stderr) == ("[1, 2]\n", "")
+
+
+def test_a_query_ends_without_an_abort(tmp_path: Path) -> None:
+    """It can fail only from Python 3.14 on."""
+    command = [Path(sys.executable).with_name("runbook"), "record", "query", "select 1", tmp_path]
+    assert subprocess.run(command, capture_output=True).returncode == 0
