@@ -267,7 +267,7 @@ class _GateRounds(Generic[Client, State]):
         change = self._change
         assert change is not None  # nothing delays a plan without a change
         requests = self._unapproved(change)
-        if requests:  # ask nobody about a change that would be refused
+        if requests:  # do not ask for the approval of a change that would be refused
             self._require_preconditions(change)
         for request in requests:
             try:

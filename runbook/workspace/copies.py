@@ -54,8 +54,8 @@ def create(
             continue
         _prepare(notebook, {"site_file": str(site.file.absolute()), "mode": str(mode)})
         _write(directory / path.relative_to(notebooks), notebook)
-    table = status(site.file) if status else None
-    _write(directory / START, _start_page(site, mode, directory, table))
+    panel = status(site.file) if status else None
+    _write(directory / START, _start_page(site, mode, directory, panel))
     return notes
 
 

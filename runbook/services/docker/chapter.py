@@ -91,7 +91,7 @@ class DockerHosts(ChapterWithApps):
         return steps.apply_with_restarts(self.members, self._service_steps, "service docker start")
 
     def _service_steps(self, host: HostParameters) -> tuple[Step, ...]:
-        if self.mode is Mode.PLAN:  # the package may be missing yet
+        if self.mode is Mode.PLAN:  # the package may not be installed yet
             return steps.install(self.site, host), *steps.configured_service(self.site, host)
         return steps.configured_service(self.site, host)
 

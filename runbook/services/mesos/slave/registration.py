@@ -43,7 +43,7 @@ class StoredRegistration:
     """The registration that a slave keeps in its work_dir.
 
     linked_id: the id to which `meta/slaves/latest` links; empty if there is no link.
-    slave_id: the id under which its next start continues; empty if it registers anew.
+    slave_id: the id under which its next start continues; empty if it will register under a new id.
     info: the settings with which it registered; None if they are unknown.
     known_from: where `info` was read from.
     """
