@@ -42,7 +42,7 @@ class SiteLock:
         self.holder = holder
         self.note = note or print_note
         self._last_note = ""
-        self._missing_for: list[str] = []  # the reasons that were noted since the lock was last in ZooKeeper
+        self._missing_for: str | None = None  # the reason that was noted since the lock was last in ZooKeeper
         self._checking = threading.Lock()
         self._retry_at = 0.0
         self._files = LockFiles(site, holder)
@@ -67,16 +67,17 @@ class SiteLock:
     def renew(self) -> bool:
         """Take the lock in ZooKeeper again if its session was lost.
 
-        Returns False, after a note with the reason, if no ensemble is available to hold the lock.
+        Returns False if no ensemble is available to hold the lock. Each period without it is noted once, with its first
+        reason: an ensemble that is being started gives several in turn.
         """
         if self.ensemble.is_held():
             return True
         reason = self.ensemble.take()
-        if reason is None:
-            while self._missing_for:
-                self._note_once(Note.detail(lock_notes.taken(self._missing_for.pop(0)), at_once=True))
-        elif reason not in self._missing_for:
-            self._missing_for.append(reason)
+        if reason is None and self._missing_for:
+            self._note_once(Note.detail(lock_notes.taken(self._missing_for), at_once=True))
+            self._missing_for = None
+        elif reason and not self._missing_for:
+            self._missing_for = reason
             self._note_once(Note.warning(lock_notes.missing(reason), at_once=True))
         return reason is None
 

@@ -311,7 +311,6 @@ def test_a_lock_that_is_taken_later_outdates_its_notes(site: Site, monkeypatch: 
     assert notes == [
         lock_notes.missing("no member"),
         lock_notes.taken("no member"),
-        lock_notes.taken("no quorum"),
         lock_notes.missing("no quorum"),
     ]
 
