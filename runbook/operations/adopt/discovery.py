@@ -28,12 +28,11 @@ from runbook.operations.adopt.survey import (
     machines,
     survey,
     with_url,
-    without_port,
     zookeeper_url,
 )
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
-from runbook.services.common.machines import is_numeric, is_relative, normal, owners
+from runbook.services.common.machines import is_numeric, is_relative, normal, owners, without_port
 from runbook.site import ROLES, Role, Site
 from runbook.site.ssh_config import SshConfig, portable, read_config
 from runbook.site.values import Address

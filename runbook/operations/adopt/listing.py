@@ -16,9 +16,9 @@ from kazoo.exceptions import NoAuthError, NoNodeError
 
 from runbook.errors import ServiceError, UnexpectedAnswer
 from runbook.operations.adopt.reports import marathon_at
-from runbook.operations.adopt.survey import without_port, zookeeper_url
+from runbook.operations.adopt.survey import zookeeper_url
 from runbook.services.common.daemon.protection import Protection
-from runbook.services.common.machines import is_relative
+from runbook.services.common.machines import is_relative, without_port
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.daemon.checks import members_of

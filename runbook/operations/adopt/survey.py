@@ -35,7 +35,7 @@ from runbook.services.common.daemon.launch import DaemonProcess
 from runbook.services.common.daemon.running import waiting_flags
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.daemon.zk_url import ZkUrl
-from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal
+from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal, without_port
 from runbook.services.docker import settings as docker_settings
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import steps as marathon
@@ -375,11 +375,6 @@ def number(text: str | None) -> int | None:
 def host_port(process: DaemonProcess | None, port: str) -> str:
     """Return the port of the host that leads to a port in the settings of a process."""
     return str(process.host_port(int(port))) if process and port.isdecimal() else port
-
-
-def without_port(address: str) -> str:
-    """Return the host of `host:port`."""
-    return address.rpartition(":")[0] or address
 
 
 def with_url(surveys: Iterable[HostSurvey]) -> list[HostSurvey]:

@@ -34,6 +34,11 @@ def is_relative(address: str) -> bool:
     return re.fullmatch(r"127[.][0-9.]+|0[.]0[.]0[.]0|\[?::1?\]?|localhost[46]?([.].*)?", address.lower()) is not None
 
 
+def without_port(address: str) -> str:
+    """Return the host of `host:port`."""
+    return address.rpartition(":")[0] or address
+
+
 def is_bridge(interface: str) -> bool:
     """Return whether an interface is a bridge for containers, whose address other hosts have too."""
     return _BRIDGE.match(interface) is not None

@@ -220,8 +220,3 @@ def _judge_log(masters: int, election: Election, quorum: int) -> Iterator[Findin
     strangers = sorted(replicas.keys() - {record.address for record in election.masters})
     if strangers and election.masters:
         yield causes.STRANGER.finding("", ", ".join(strangers))
-
-
-def without_port(address: str) -> str:
-    """Return an address without its port."""
-    return address.rpartition(":")[0]

@@ -29,11 +29,12 @@ from runbook.remote.presence import Presence, presence_of
 from runbook.services.common import logs
 from runbook.services.common.daemon.addresses import ip_of, ips_of
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.machines import without_port
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.typed_table import shared_frame
 from runbook.services.common.zookeeper_session import session_of
 from runbook.services.mesos.client import Masters, MesosMaster, masters_of
-from runbook.services.mesos.election import Election, MasterView, judge_masters, read_election, without_port
+from runbook.services.mesos.election import Election, MasterView, judge_masters, read_election
 from runbook.services.mesos.flags import MASTER, directories, flag_differences, master_flags, replicated_log
 from runbook.services.mesos.master.weights import ignored_weights
 from runbook.site import HostParameters, Site

@@ -18,8 +18,9 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.services.common import logs
 from runbook.services.common.daemon.addresses import ips_of
+from runbook.services.common.machines import without_port
 from runbook.services.mesos.client import State, masters_of
-from runbook.services.mesos.election import address_of, without_port
+from runbook.services.mesos.election import address_of
 from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.host_slaves import slaves_by_host
 from runbook.services.mesos.log_lines import REGISTRATION
