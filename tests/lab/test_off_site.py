@@ -96,7 +96,7 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
 
         old.told()
         old.run(f"rm -r /srv/backups; {nightly}", status=3)
-        assert ["copy-backups.sh ended" in notice["stopped"] for notice in old.told()] == [True]
+        assert ["copy-backups.sh exited with status 3" in notice["stopped"] for notice in old.told()] == [True]
         key = old.run("cat parameters/mine.secrets/backup.key")
 
     server.sql("DROP DATABASE shop")
