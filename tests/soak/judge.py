@@ -236,7 +236,7 @@ def changes_are_recorded(seen: Observations) -> Findings:
 def recorded_changes_happened(seen: Observations) -> Findings:
     for run in seen.runs:
         files = set(_changed_files(run))
-        for step in run.having("step", status="changed"):
+        for step in _lasting_changes(run):
             host, (kind, _, name) = step["host"], step["step"].rpartition(" ")
             if kind == "service" and "start" in step["summary"]:
                 lives = [daemon for daemon in seen.daemons if (daemon.host, daemon.name) == (host, name)]
@@ -495,6 +495,20 @@ def _changes(run: Run) -> list[Event]:
     """Return the events that say that a change was made, tried or started."""
     steps = [step for step in run.having("step") if step["status"] in ("changed", "failed", "unreachable")]
     return steps + run.having("change_started")
+
+
+def _lasting_changes(run: Run) -> list[Event]:
+    """Return the changed steps, without each pair of a write and its rollback, which restores even the file's time."""
+    lasting: list[Event] = []
+    for step in run.having("step", status="changed"):
+        kind, _, path = step["step"].rpartition(" ")
+        on_host = (other for other in lasting if other["host"] == step["host"])
+        earlier = [other for other in on_host if other["step"].endswith(f" {path}") and other["step"] != step["step"]]
+        if kind == "rollback of" and earlier:
+            lasting.remove(earlier[-1])
+        else:
+            lasting.append(step)
+    return lasting
 
 
 def _label(event: Event) -> str:
