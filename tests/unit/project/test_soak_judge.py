@@ -133,6 +133,7 @@ GOOD, UNDO = saved(2, "old"), saved(5, "sha-new", before_restore="b")
 RESTORED = holding(2, "old", b=GOOD, c=UNDO)
 KILLED = {"status": -9, "killed": True}
 EDIT = step("node2", f"lines in {ZOO_CFG}", "edit")
+ROLLBACK = step("node2", f"rollback of {ZOO_CFG}", "put back")
 EDITED = snapshot(node2=11)
 LIMIT = {"zookeeper.init_limit": 11}
 MYSQL = (task("mysql.1"),)
@@ -246,6 +247,8 @@ VIOLATIONS = {
     "recorded_changes_happened": {
         "a restart": of(run(YES, step("node2", "service zookeeper")), daemons=ENSEMBLE),
         "an edit": of(run(YES, EDIT)),
+        "a rollback of nothing": of(run(YES, ROLLBACK)),
+        "an edit after a rollback": of(run(YES, EDIT, ROLLBACK, EDIT)),
     },
     "success_means_done": {
         "apply": of(run(Command(bounds=("1", "1")), parameters=LIMIT)),
@@ -277,6 +280,7 @@ VIOLATIONS = {
 }
 
 EXPLAINED = {
+    "an edit that was rolled back": of(run(YES, EDIT, ROLLBACK)),
     "a backup": backed_up(GOOD),
     "a backup that was killed before its end": backed_up(**KILLED),
     "a backup that was killed after its end": backed_up(GOOD, **KILLED),
