@@ -25,7 +25,7 @@ from runbook.records.record import REPORT
 from runbook.rollout.approvals import last_plan
 from runbook.secrets import redact_data
 
-FORMAT = 2
+FORMAT = 3
 """Format of new fleet records; to be increased when the same journal leads to a different `fleet.json`."""
 SUMMARY = "fleet.json"
 

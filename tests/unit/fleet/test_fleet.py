@@ -308,6 +308,14 @@ def test_a_run_of_format_1_opens_whole(tmp_path):
     assert run.faults() == [f"{changed}: modified"]
 
 
+def test_a_run_of_format_3_opens_with_its_costs(tmp_path):
+    outputs = Path(shutil.copytree(RELEASED.with_name("format-3"), tmp_path / "outputs"))
+    run = FleetRun.find("last", outputs)
+    assert (run.faults(), run.history().format) == ([], 3)
+    [cost] = run.history().states["a"].result.costs
+    assert "kill-task" in cost
+
+
 def test_the_notebook_shows_a_run_as_data_frames(tmp_path, monkeypatch):
     fleet_run(tmp_path / "outputs", a=OK, b=DRIFT)
     monkeypatch.chdir(tmp_path)

@@ -200,7 +200,7 @@ def test_a_stored_run_opens_and_resumes(operator, tmp_path, monkeypatch, fixture
     operator.scheduler.workers["tls://w:1"]["station"] = run.history().states["a"].station
     assert operator.run(f"apply --resume {run.directory} --skip c", 4).sent == "ab"
     assert operator.run(operator.offered("to catch up c"), 0).sent == "c"
-    assert (run.faults(), run.history().format) == ([], 2)
+    assert (run.faults(), run.history().format) == ([], 3)
 
 
 def test_check_prints_one_line_for_a_site_and_the_way_to_all_its_findings(operator, monkeypatch):
