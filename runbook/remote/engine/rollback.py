@@ -208,6 +208,9 @@ class Rollback:
         if restored:
             self.report.add_state(run.host, f"changes taken back: {first(sorted(set(restored)), 6)}")
         _raise_for(results, BAD, StepFailed)
+        for file, result in zip(files, results, strict=True):
+            if result.status is Status.SKIPPED:
+                self.report.add_state(run.host, f"not put back: {file.path}: {result.summary}")
         _raise_for(results, {Status.KEPT}, _DeadEnd)
         self.undo[run.host] = self.undo[run.host].without(writes)
         return restored

@@ -153,6 +153,16 @@ def test_a_host_that_came_back_keeps_its_settings(shop: Shop) -> None:
     assert [(shop.running(host), shop.path(host).read_text()) for host in values] == [("better",) * 2, ("good",) * 2]
 
 
+def test_a_link_that_cannot_come_back_is_named_although_the_daemon_is_well(shop: Shop) -> None:
+    link = shop.path("node1", "etc/link")
+    link.symlink_to(shop.path("node1"))
+    shop.hosts.apply(lambda host: [Absent(str(shop.path(host, "etc/link")))])
+    with pytest.raises(CheckFailed, match="runs again, and is well") as failure:
+        shop.roll("hangs")
+    assert not link.is_symlink()
+    assert f"node1: not put back: {link}: it is no plain file" in failure.value.message
+
+
 def test_a_file_that_someone_has_edited_since_stays(shop: Shop) -> None:
     edit = at(lambda: shop.path("node1").write_text("by hand"), event="rollback")
     with edit, pytest.raises(ApplyFailed, match="it was edited since this run wrote it") as failure:
