@@ -21,7 +21,7 @@ LIST = ".export.json"
 PATCHES = "patches"
 _LARGEST = 1 << 30
 _STAGING = ".export-"
-_OF_THE_TEAM = (decisions.FILE, PATCHES, "compose.override.yaml")
+_OF_THE_TEAM = (decisions.FILE, PATCHES, "compose.override.yaml", ".git", ".gitignore")
 _ANOTHER = "choose a new or empty directory"
 
 

@@ -134,6 +134,7 @@ def test_an_occupied_directory_is_left_alone() -> None:
     Path("out/mine").touch()
     assert "the directory is not empty" in refusal(docker("/a"))
     Path("out/mine").unlink()
+    Path("out/.git").mkdir()
     export(docker("/a"))
     assert "another export: /a for kubernetes" in refusal(docker("/a"), target="compose")
     assert "another export" in refusal(docker("/b"))
