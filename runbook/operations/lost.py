@@ -22,7 +22,9 @@ from runbook.remote.ssh import routes
 from runbook.remote.ssh.connection import connect
 from runbook.remote.ssh.login import Login
 from runbook.services.common.daemon.addresses import ip_of
+from runbook.services.common.machines import is_numeric, without_port
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.daemon.checks import views_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.mesos.slave.checks import Registrations
@@ -222,10 +224,17 @@ def _among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
 
 def _leading_marathon(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
     """A standby holds nothing that a successor could take from it, so only the leader matters."""
-    if site.having("marathon"):
-        with Marathon.of(site) as marathon:
-            for name in _named([view.leader for view in marathon.views() if view.leader], lost):
-                yield f"Marathon's leader is on {name}"
+    if not site.having("marathon"):
+        return
+    with Marathon.of(site) as marathon:
+        views = views_of(site, marathon)
+    leaders = {view.leader for view in views if view.leader}
+    strangers = sorted(leaders - {view.address for view in views})
+    for name in _named(strangers, lost):
+        yield f"Marathon's leader is on {name}"
+    for leader in strangers:
+        if not is_numeric(without_port(leader)):  # a lost host cannot report its names
+            yield f"Marathon's leader {leader} is on none of the other hosts: it may be on {' or '.join(lost.values())}"
 
 
 def _named(addresses: Sequence[str], lost: Mapping[str, str]) -> list[str]:

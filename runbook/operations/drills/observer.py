@@ -10,7 +10,9 @@ from contextlib import contextmanager
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import ServiceError
+from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.http.client import Timeouts
+from runbook.services.common.machines import without_port
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import RECOVERED
@@ -35,7 +37,8 @@ def _master(site: Site, host: HostParameters) -> bool:
 
 def _marathon(site: Site, host: HostParameters) -> bool:
     with Marathon.of(site, [host], timeouts=TIMEOUTS) as marathon:
-        return marathon.leader() == marathon.announced(host.name)
+        leader, own = marathon.leader(), marathon.announced(host.name)
+    return leader == own or same_machines(host, "hostname", without_port(leader), without_port(own))
 
 
 _LEADS: Mapping[Role, Callable[[Site, HostParameters], bool]] = {

@@ -19,6 +19,7 @@ from runbook.operations.members.transition import Transition
 from runbook.operations.move_registry import MoveRegistry
 from runbook.remote.ssh import routes
 from runbook.remote.ssh.connection import Gateway
+from runbook.services.common.daemon import addresses
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.master.checks import MasterEnsemble
@@ -91,6 +92,8 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
         images = {"/shop": f"{LOST}:8600/shop:1", "/other": "mysql:5"}
         return [{"id": app, "container": {"docker": {"image": image}}} for app, image in images.items()]
 
+    names = {"one.test": ["198.51.100.1"], "three.test": [LOST]}
+    monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda name: names.get(name, [])))
     monkeypatch.setattr(routes, "_directly", directly)
     monkeypatch.setattr(Ensemble, "ask", lambda site: Ensemble(cluster.members))
     monkeypatch.setattr(MasterEnsemble, "ask", lambda site: MasterEnsemble({}, cluster.election, {}, 2))
@@ -107,6 +110,11 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
 def test_host_that_is_switched_off_is_lost(cluster: Cluster, closed: type[OSError]) -> None:
     cluster.closed = closed
     cluster.slaves = [{"id": "S3", "pid": f"slave(1)@{LOST}:5051", "active": False}]
+    assert losses().do_not_run().holds
+
+
+def test_a_surviving_marathon_may_lead_under_a_name(cluster: Cluster) -> None:
+    cluster.marathon = "one.test:8080"
     assert losses().do_not_run().holds
 
 
@@ -142,6 +150,8 @@ def test_ssh_server_that_allows_no_login_proves_that_the_host_runs() -> None:
             "the slave on node3",
         ),
         ({"marathon": f"{LOST}:8080"}, "Marathon's leader is on node3"),
+        ({"marathon": "three.test:8080"}, "it may be on node3"),
+        ({"marathon": "unknown.test:8080"}, "it may be on node3"),
     ],
 )
 def test_host_behind_a_firewall_is_not_lost(cluster: Cluster, answers: dict[str, Any], sign: str) -> None:
