@@ -15,8 +15,10 @@ from runbook.site import Site
 
 PARAMETERS = """\
 name: test
+zookeeper: {allow_even: true}
+mesos: {master: {allow_even: true}}
 hosts:
-  - {name: node1, address: 198.51.100.1, roles: [zookeeper, mesos_master, mesos_slave, marathon]}
+  - {name: node1, address: 198.51.100.1, roles: [zookeeper, mesos_master, mesos_slave, marathon, docker]}
   - {name: node2, address: 198.51.100.2, roles: [marathon]}
 """
 NAMES = {"two.test": ["198.51.100.2"]}
