@@ -234,7 +234,8 @@ def _leading_marathon(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
         yield f"Marathon's leader is on {name}"
     for leader in strangers:
         if not is_numeric(without_port(leader)):  # a lost host cannot report its names
-            yield f"Marathon's leader {leader} is on none of the other hosts: it may be on {' or '.join(lost.values())}"
+            names = " or ".join(lost.values())
+            yield f"Marathon's leader {leader} could not be resolved to a remaining host: it may be on {names}"
 
 
 def _named(addresses: Sequence[str], lost: Mapping[str, str]) -> list[str]:

@@ -29,6 +29,7 @@ from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.services.marathon.apps.completeness import is_rolled_out, with_known_health
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.daemon.checks import Instances
 from runbook.services.marathon.daemon.stalls import none_stalled
 from runbook.services.marathon.daemon.steps import restart_stalled
 from runbook.services.mesos.client import MesosMaster
@@ -115,7 +116,7 @@ class FailoverDrill(Operation):
             self.check(REACTS, lambda: CheckOutcome.not_evaluated(f"`{self.mode}` causes no fault"))
             return healthy
         scenario = self._approved_scenario()
-        observer = Observer(self.site)
+        observer = Observer(self.site, Instances.ask(self.site).aliases)
         with observer.running(), part_of_a_change():  # the gate has shown the whole drill
             try:
                 fault = self._cause(scenario, observer)

@@ -7,12 +7,11 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import ServiceError
-from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.http.client import Timeouts
-from runbook.services.common.machines import without_port
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import RECOVERED
@@ -35,10 +34,10 @@ def _master(site: Site, host: HostParameters) -> bool:
         return RECOVERED in master.metrics()
 
 
-def _marathon(site: Site, host: HostParameters) -> bool:
+def _marathon(site: Site, host: HostParameters, aliases: Mapping[str, str] | None = None) -> bool:
     with Marathon.of(site, [host], timeouts=TIMEOUTS) as marathon:
-        leader, own = marathon.leader(), marathon.announced(host.name)
-    return leader == own or same_machines(host, "hostname", without_port(leader), without_port(own))
+        leader = marathon.leader()
+        return (aliases or {}).get(leader, leader) == marathon.announced(host.name)
 
 
 _LEADS: Mapping[Role, Callable[[Site, HostParameters], bool]] = {
@@ -50,12 +49,17 @@ _LEADS: Mapping[Role, Callable[[Site, HostParameters], bool]] = {
 
 
 class Observer:
-    """The samples of each role. `hidden`: the roles of each host that clients cannot reach at the moment."""
+    """The samples of each role. `hidden`: the roles of each host that clients cannot reach at the moment.
 
-    def __init__(self, site: Site) -> None:
+    `aliases` are those of Marathon's `Instances`, from before the fault: resolving a name would delay a sample.
+    """
+
+    def __init__(self, site: Site, aliases: Mapping[str, str] | None = None) -> None:
         self.samples: dict[Role, list[Sample]] = {role: [] for role in _LEADS}
         self.hidden: Mapping[str, tuple[Role, ...]] = {}
         self._site = site
+        self._leads = dict(_LEADS)
+        self._leads["marathon"] = partial(_marathon, aliases=aliases)
         self._began = time.monotonic()
         self._ended = threading.Event()
 
@@ -83,7 +87,7 @@ class Observer:
     def _observe(self, role: Role) -> None:
         def leads(host: HostParameters) -> bool:
             try:
-                return role not in self.hidden.get(host.name, ()) and _LEADS[role](self._site, host)
+                return role not in self.hidden.get(host.name, ()) and self._leads[role](self._site, host)
             except ServiceError:
                 return False
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from kazoo.client import KazooClient
@@ -137,6 +137,7 @@ class Instances:
     `views` has the answer of each instance by host name, `members` the members of the election, the leader first.
     `path` is the znode of the election, and `version` that of the package, which decides where flags are set.
     `misled`: the standbys that cannot forward requests, because they cannot resolve the name of the leader.
+    `aliases`: for the `hostname:port` that each member announces, the address at which it is asked.
     """
 
     views: Mapping[str, InstanceView]
@@ -144,6 +145,7 @@ class Instances:
     path: str = "/marathon/leader"
     version: str = "1.1"
     misled: tuple[str, ...] = ()
+    aliases: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def ask(cls, site: Site, *, ask_zookeeper: bool = True, renamable: Collection[str] = ()) -> Instances:
@@ -158,8 +160,9 @@ class Instances:
         answered = any(view.problem is None for view in views.values())
         path, members = _election(site) if answered or ask_zookeeper else (cls.path, ())
         misled = tuple(_misled(site, views, members, renamable))
-        members = tuple(replace(member, address=_as_asked(site, views, member.address)) for member in members)
-        return cls(views, members, path, site.marathon.version, misled)
+        aliases = {member.address: _as_asked(site, views, member.address) for member in members}
+        members = tuple(replace(member, address=aliases[member.address]) for member in members)
+        return cls(views, members, path, site.marathon.version, misled, aliases)
 
     @property
     def answering(self) -> dict[str, InstanceView]:

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
 
 from runbook._util.concurrency import poll
 from runbook.operations.drills import observer
-from runbook.services.common.daemon import addresses
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 
@@ -21,7 +19,7 @@ hosts:
   - {name: node1, address: 198.51.100.1, roles: [zookeeper, mesos_master, mesos_slave, marathon, docker]}
   - {name: node2, address: 198.51.100.2, roles: [marathon]}
 """
-NAMES = {"two.test": ["198.51.100.2"]}
+ALIASES = {"two.test:8080": "198.51.100.2:8080"}
 
 
 @pytest.mark.parametrize(
@@ -30,8 +28,7 @@ NAMES = {"two.test": ["198.51.100.2"]}
 def test_the_leader_is_found_by_its_machine(monkeypatch, announced, host):
     monkeypatch.setattr(observer, "_LEADS", {"marathon": observer._LEADS["marathon"]})
     monkeypatch.setattr(Marathon, "leader", lambda _: f"{announced}:8080")
-    monkeypatch.setattr(addresses, "machine_of", lambda *_: Mock(resolve=lambda name: NAMES.get(name, [])))
-    watching = observer.Observer(Site.parse(PARAMETERS, Path("site.yml")))
+    watching = observer.Observer(Site.parse(PARAMETERS, Path("site.yml")), ALIASES)
     with watching.running():
         assert poll(lambda: watching.samples["marathon"], seconds=10, interval=0.01)
     assert watching.leader("marathon") == host
