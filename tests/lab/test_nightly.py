@@ -34,7 +34,7 @@ def server(operate: Operate, lab: Lab, tmp_path: Path) -> Iterator[Server]:
 
 
 def outcomes(machine: Workstation) -> list[tuple[str, str]]:
-    return [(notice["mode"], notice["outcome"]) for notice in machine.told()]
+    return [(notice["mode"], notice["outcome"]) for notice in machine.new_notices()]
 
 
 def install_timers(machine: Workstation) -> None:
@@ -67,7 +67,7 @@ def test_deleted_rows_come_back_from_the_backups_of_the_timers(lab: Lab, server:
         install_timers(machine)
 
         assert machine.elapse("check") == {"check": "exit-code"}
-        missed, check = machine.told()
+        missed, check = machine.new_notices()
         assert (missed["outcome"], missed["stopped"].startswith("no backup of")) == ("failed", True)
         assert check["outcome"] == "drift"
 
@@ -87,10 +87,10 @@ def test_deleted_rows_come_back_from_the_backups_of_the_timers(lab: Lab, server:
         bring_rows_back(machine, server, accident)
         writers.wait_for_more()
 
-        machine.told()
+        machine.new_notices()
         machine.run(f"echo 'bakcups: {{}}' >>{HOME}/parameters/mine.yml")
         assert machine.elapse("backup") == {"backup": "exit-code"}
-        (refused,) = machine.told()
+        (refused,) = machine.new_notices()
         assert (refused["outcome"], "bakcups: unknown parameter" in refused["stopped"]) == ("failed", True)
     assert server.sql(ORDERS) == [*old, *sorted(writers.committed)]
 

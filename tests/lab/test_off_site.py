@@ -94,9 +94,9 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
         old.run(f"for file in /srv/backups/files/*/*; do echo >>$file; done; {nightly}", status=1)  # a bad disk
         assert intact_in_the_copy(old) == [second]
 
-        old.told()
+        old.new_notices()
         old.run(f"rm -r /srv/backups; {nightly}", status=3)
-        assert ["copy-backups.sh exited with status 3" in notice["stopped"] for notice in old.told()] == [True]
+        assert ["copy-backups.sh exited with status 3" in notice["stopped"] for notice in old.new_notices()] == [True]
         key = old.run("cat parameters/mine.secrets/backup.key")
 
     server.sql("DROP DATABASE shop")

@@ -77,7 +77,7 @@ class Workstation:
         (stated,) = guide.blocks(GUIDE, "Add backups to a parameter file", "yaml")
         self.put({f"{HOME}/parameters/mine.yml": yaml.safe_dump(data) + stated})
 
-    def told(self) -> list[dict[str, Any]]:
+    def new_notices(self) -> list[dict[str, Any]]:
         """Return and forget the `record.json` of each notification since the last call, the oldest first."""
         execute = engine.enter if self.lab.engine.ours else engine.execute
         script = 'for file in /root/told/*; do [ -f "$file" ] && cat "$file" && printf "\\0" && rm "$file"; done'
