@@ -1,7 +1,8 @@
 """Hosts that the operator declares lost: the evidence that they do not run, and the images that are lost with them.
 
 A host that is switched off answers nothing, and neither does a running one behind a firewall. So silence alone is not
-enough: the leaders of ZooKeeper, Mesos and Marathon must answer, and none of them may count on the host.
+enough: the leaders of ZooKeeper and Mesos must answer, and no leader may count on the host. Marathon may be without a
+leader, because its only instance can be the lost one. The check then states that Marathon has confirmed nothing.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from runbook.remote.ssh.connection import connect
 from runbook.remote.ssh.login import Login
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.machines import is_numeric, without_port
-from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.daemon.checks import views_of
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.checks import MasterEnsemble
@@ -84,10 +85,15 @@ class LostHosts:
         for host in self.hosts:
             if not (outcome := _without_open_port(host, self._ports(host))).holds:
                 return outcome
-        if signs := list(self._signs_of_life()):
+        had_marathon = any("marathon" in host.roles for host in self.hosts)
+        views = _marathon_views(self.survivors) if had_marathon else []
+        if signs := list(self._signs_of_life(views)):
             hint = "if it runs behind a firewall, switch it off; if it failed just now, run this again in two minutes"
             return CheckOutcome(False, "; ".join(signs), hint=hint)
-        return CheckOutcome(True, f"{', '.join(sorted(self.names))}: no port is open, and no leader counts on it")
+        closed = f"{', '.join(sorted(self.names))}: no port is open"
+        if had_marathon and not any(view.leader for view in views):
+            return CheckOutcome(True, f"{closed}; Marathon cannot confirm the loss: no other instance names a leader")
+        return CheckOutcome(True, f"{closed}, and no leader counts on it")
 
     def _ports(self, host: HostParameters) -> set[int]:
         """Return the ports of a host's roles, and those of its tasks, which keep running without their slave."""
@@ -102,17 +108,17 @@ class LostHosts:
             ports.update(port for task in own for port in task.get("ports") or ())
         return ports
 
-    def _signs_of_life(self) -> Iterator[str]:
+    def _signs_of_life(self, marathons: Sequence[InstanceView]) -> Iterator[str]:
         site = self.survivors
-        witnesses: dict[str, Callable[[Site, Mapping[str, str]], Iterator[str]]] = {
-            "zookeeper": partial(_in_ensemble, observers=any(host.observer for host in self.hosts)),
-            "mesos_master": _among_masters,
-            "mesos_slave": _among_slaves,
-            "marathon": _leading_marathon,
+        witnesses: dict[str, Callable[[Mapping[str, str]], Iterator[str]]] = {
+            "zookeeper": partial(_in_ensemble, site, observers=any(host.observer for host in self.hosts)),
+            "mesos_master": partial(_among_masters, site),
+            "mesos_slave": partial(_among_slaves, site),
+            "marathon": partial(_leading_marathon, marathons),
         }
         for role, witness in witnesses.items():
             if names := {ip_of(host): host.name for host in self.hosts if role in host.roles}:
-                yield from witness(site, names)
+                yield from witness(names)
 
     def abandonment(self) -> GateRequest:
         """Return the question at the gate `abandon-registry`, with the apps that need an image of that registry."""
@@ -222,12 +228,15 @@ def _among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
         yield f"the leading master lists the slave on {name} as active or deactivated"
 
 
-def _leading_marathon(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
-    """A standby holds nothing that a successor could take from it, so only the leader matters."""
+def _marathon_views(site: Site) -> list[InstanceView]:
     if not site.having("marathon"):
-        return
+        return []
     with Marathon.of(site) as marathon:
-        views = views_of(site, marathon)
+        return views_of(site, marathon)
+
+
+def _leading_marathon(views: Sequence[InstanceView], lost: Mapping[str, str]) -> Iterator[str]:
+    """A standby holds nothing that a successor could take from it, so only the leader matters."""
     leaders = {view.leader for view in views if view.leader}
     strangers = sorted(leaders - {view.address for view in views})
     for name in _named(strangers, lost):

@@ -113,6 +113,14 @@ def test_host_that_is_switched_off_is_lost(cluster: Cluster, closed: type[OSErro
     assert losses().do_not_run().holds
 
 
+def test_marathon_without_a_leader_is_not_cited_as_a_witness(cluster: Cluster) -> None:
+    assert losses().do_not_run().text == "node3: no port is open, and no leader counts on it"
+    cluster.marathon = None
+    outcome = losses().do_not_run()
+    assert outcome.holds
+    assert outcome.text == "node3: no port is open; Marathon cannot confirm the loss: no other instance names a leader"
+
+
 def test_a_surviving_marathon_may_lead_under_a_name(cluster: Cluster) -> None:
     cluster.marathon = "one.test:8080"
     assert losses().do_not_run().holds
