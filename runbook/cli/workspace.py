@@ -45,6 +45,11 @@ def open(
     from runbook.pages import start
     from runbook.remote.modes import Mode
     from runbook.workspace import server
+    from runbook.workspace.state import StatusPanel
+
+    def status(site_file: Path) -> StatusPanel:
+        click.echo("Reading the status of the cluster for the start page.", err=True)  # slow if a host hangs
+        return start.status(site_file)
 
     directory = server.serve(
         site,
@@ -54,7 +59,7 @@ def open(
         outputs=outputs,
         notebooks=notebooks,
         show=click.echo,
-        status=start.status,
+        status=status,
     )
     click.echo(directory or "no chapter was run: there is no record")
 

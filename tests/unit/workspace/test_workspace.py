@@ -230,6 +230,7 @@ def test_own_settings_are_apart_from_those_of_jupyterlab(tmp_path: Path, monkeyp
 def test_server_requires_its_token_and_leaves_no_empty_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
     with opened(tmp_path, SITE, home=tmp_path / "home", notebooks=ROOT / "notebooks") as site:
+        assert site.text.index("Reading the status") < site.text.index(site.url)
         address, _, token = site.url.partition("/lab/tree/start.ipynb?token=")
         assert requests.get(f"{address}/api/contents", timeout=60).status_code == 403
         listed = requests.get(f"{address}/api/contents", params={"token": token}, timeout=60).json()["content"]
