@@ -125,7 +125,8 @@ class Simulation:
                 self.run(move)
         self.cluster.wait(PAUSE)
         check_data(self.cluster)
-        if self._before_bad_values and isinstance(move, Command) and not self.runs[-1].crashed:
+        has_run = isinstance(move, Command) and bool(self.runs)  # shrinking can leave a resume without its first run
+        if self._before_bad_values and has_run and not self.runs[-1].crashed:
             bad_values.check_taken_back(self.cluster, self._before_bad_values)
 
     def _note(self, incident: Incident | None) -> None:

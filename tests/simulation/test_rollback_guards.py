@@ -54,3 +54,9 @@ def test_another_client_port_is_refused_before_any_file(
     assert not run.execute("1", simulation.parameters, file)
     assert "runs with clientPort 2181, expected 2199" in str(run.error)
     assert not run.judge.changes
+
+
+def test_a_shrunk_scenario_may_resume_without_a_first_run() -> None:
+    simulation = Simulation(Setup("2", Parameters(), bad_values=True), Counter())
+    simulation.play(Command(again="resume"))
+    assert simulation.runs == []
