@@ -29,8 +29,10 @@ class Call:
 
     @property
     def result(self) -> ApplyResult:
-        """The results so far."""
-        return ApplyResult(self.name, self.mode, tuple(self.results.values()))
+        """The results so far, with the hosts in their planned order, not in that of their answers."""
+        places = {host: place for place, host in enumerate(self.planned)}
+        results = sorted(self.results.values(), key=lambda result: places.get(result.host, 0))
+        return ApplyResult(self.name, self.mode, tuple(results))
 
     def awaits(self, host: str, step: str) -> bool:
         """Whether the step is planned on this host and has no result."""

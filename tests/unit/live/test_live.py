@@ -78,6 +78,12 @@ def test_the_matrix_shows_results_and_what_is_left() -> None:
     assert "◐ service: node1" in markup.status(added, 1)
 
 
+def test_the_final_matrix_keeps_the_order_of_the_hosts() -> None:
+    added = state(planned("node2", "node10"), step("node10", "conf"), step("node2", "conf", "skipped"))
+    page = markup.final(added.parts)
+    assert page.index("node2") < page.index("node10")
+
+
 def test_the_status_shows_current_host_uploads_and_waiting_checks() -> None:
     order = ["node1", "node2", "node3"]
     page = markup.status(
