@@ -2,7 +2,7 @@
 
 A host that is switched off answers nothing, and neither does a running one behind a firewall. So silence alone is not
 enough: the leaders of ZooKeeper and Mesos must answer, and no leader may count on the host. Marathon may be without a
-leader, because its only instance can be the lost one. The check then states that Marathon has confirmed nothing.
+leader, because its only instance can be the lost one. The check then warns of what it could not see.
 """
 
 from __future__ import annotations
@@ -10,12 +10,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import plural
 from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
+from runbook.events import Note, emit_note
 from runbook.operations.arguments import Validation
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.gates.request import GateRequest
@@ -65,7 +67,7 @@ class LostHosts:
     @property
     def had_registry(self) -> bool:
         """Whether the registry ran on one of them."""
-        return any("registry" in host.roles for host in self.hosts)
+        return self._had("registry")
 
     @property
     def survivors(self) -> Site:
@@ -82,26 +84,43 @@ class LostHosts:
         A port to which no route works is unknown, and the check fails. Raises ServiceError if a leader cannot be asked.
         """
         routes.use(self.survivors)
+        tasks = self._tasks()
         for host in self.hosts:
-            if not (outcome := _without_open_port(host, self._ports(host))).holds:
+            if not (outcome := _without_open_port(host, self._ports(host, tasks or ()))).holds:
                 return outcome
-        had_marathon = any("marathon" in host.roles for host in self.hosts)
+        had_marathon = self._had("marathon")
         views = _marathon_views(self.survivors) if had_marathon else []
         if signs := list(self._signs_of_life(views)):
             hint = "if it runs behind a firewall, switch it off; if it failed just now, run this again in two minutes"
             return CheckOutcome(False, "; ".join(signs), hint=hint)
-        closed = f"{', '.join(sorted(self.names))}: no port is open"
+        gaps = []
         if had_marathon and not any(view.leader for view in views):
-            return CheckOutcome(True, f"{closed}; Marathon cannot confirm the loss: no other instance names a leader")
-        return CheckOutcome(True, f"{closed}, and no leader counts on it")
+            gaps.append("whether it leads Marathon")
+        if tasks is None:
+            gaps.append("whether its tasks listen")
+        names = ", ".join(sorted(self.names))
+        if not gaps:
+            return CheckOutcome(True, f"{names}: no port is open, and no leader counts on it")
+        unknown = f"no remaining Marathon names a leader, so it is unknown {' and '.join(gaps)}"
+        emit_note(Note.warning(f"make sure that {names} is switched off: {unknown}"))
+        return CheckOutcome(True, f"{names}: no port of SSH or of a role is open; {unknown}")
 
-    def _ports(self, host: HostParameters) -> set[int]:
+    def _had(self, role: str) -> bool:
+        return any(role in host.roles for host in self.hosts)
+
+    def _tasks(self) -> Sequence[Mapping[str, Any]] | None:
+        """Return Marathon's tasks if a slave is lost; None if no leader can list them."""
+        if not self._had("mesos_slave"):
+            return ()
+        if not self.survivors.having("marathon"):
+            return None if self._had("marathon") else ()
+        with Marathon.of(self.survivors) as marathon:
+            return marathon.tasks() if any(view.leader for view in marathon.views()) else None
+
+    def _ports(self, host: HostParameters, tasks: Sequence[Mapping[str, Any]]) -> set[int]:
         """Return the ports of a host's roles, and those of its tasks, which keep running without their slave."""
         ports = set(self.previous.listening(host).values())
-        if "mesos_slave" in host.roles and self.survivors.having("marathon"):
-            with Marathon.of(self.survivors) as marathon:
-                answering = any(view.leader for view in marathon.views())
-                tasks = marathon.tasks() if answering else ()
+        if "mesos_slave" in host.roles and tasks:
             names = host_names(self.previous)
             # A task on no known host may be on this one, which cannot report its names.
             own = (task for task in tasks if names.get(task["host"], host.name) == host.name)

@@ -113,12 +113,23 @@ def test_host_that_is_switched_off_is_lost(cluster: Cluster, closed: type[OSErro
     assert losses().do_not_run().holds
 
 
-def test_marathon_without_a_leader_is_not_cited_as_a_witness(cluster: Cluster) -> None:
+def test_marathon_without_a_leader_is_not_cited_as_a_witness(cluster: Cluster, emitted) -> None:
     assert losses().do_not_run().text == "node3: no port is open, and no leader counts on it"
     cluster.marathon = None
     outcome = losses().do_not_run()
     assert outcome.holds
-    assert outcome.text == "node3: no port is open; Marathon cannot confirm the loss: no other instance names a leader"
+    (warning,) = (event["text"] for event in emitted if event.get("level") == "warning")
+    for text in (outcome.text, warning):
+        assert text.endswith("it is unknown whether it leads Marathon and whether its tasks listen")
+
+
+def test_ports_of_tasks_that_were_not_tried_are_not_called_closed(cluster: Cluster) -> None:
+    cluster.marathon = None
+    before = Site.parse(text_of({1: QUORUMS, 3: ["mesos_slave", "docker"]}), Path("old.yml"))
+    after = Site.parse(text_of({1: QUORUMS}), Path("new.yml"))
+    outcome = LostHosts(before, after, frozenset({"node3"})).do_not_run()
+    assert outcome.holds
+    assert outcome.text.endswith("it is unknown whether its tasks listen")
 
 
 def test_a_surviving_marathon_may_lead_under_a_name(cluster: Cluster) -> None:
