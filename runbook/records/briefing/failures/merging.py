@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from runbook.records.briefing.failures.failure import Failure
+from runbook.remote.gates.cost import GateCost
 from runbook.views.excerpts import evidence
 
 _TIME = re.compile(r"\d\d:\d\d:\d\d([.,]\d+)?( +\d+ )?")
@@ -23,13 +24,22 @@ def merged(failures: Iterable[Failure], addresses: Mapping[str, str]) -> list[Fa
     for failure in failures:
         keys = _keys(failure, addresses)
         cause = next((known[key] for key in keys if key in known), None)
-        if cause is None or failure.gate:
+        if cause is None or _is_another_gate(failure, cause):
             cause = failure
             causes.append(failure)
         else:
             cause.absorb(failure)
         known.update(dict.fromkeys(keys, cause))
     return causes
+
+
+def _is_another_gate(failure: Failure, cause: Failure) -> bool:
+    """Return whether `failure` is a refused gate with a plan or a cost that `cause` does not show."""
+    if failure.gate is None:
+        return False
+    if cause.gate is None or failure.gate.get("plan") != cause.gate.get("plan"):
+        return True
+    return GateCost.recorded(failure.gate) != GateCost.recorded(cause.gate)
 
 
 def _keys(failure: Failure, addresses: Mapping[str, str]) -> list[str]:

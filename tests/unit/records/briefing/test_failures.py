@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.errors import RERUN, ApplyFailed, DeploymentFailed, ParameterError, Problem, StepFailed
+from runbook.errors import RERUN, ApplyFailed, DeploymentFailed, GateRefused, ParameterError, Problem, StepFailed
 from runbook.findings import Finding, Findings
 from runbook.records.briefing import failures
 from runbook.records.briefing.shown import ShownRecord
@@ -95,6 +95,23 @@ def test_logs_with_another_error_are_another_cause():
         "✗ node3: service: restart failed (section 5.1)",
     ]
     assert "    reading" in briefed(entries, verbose=True)
+
+
+def refused_gate(item, plan="p"):
+    gate = {"event": "gate", "name": "drop", "answer": "refused", "plan": plan, "table": [{"item": item}]}
+    error = GateRefused("not approved").with_parts("not approved", gate="drop")
+    return section(error, gate, step("node1", "", "skipped"))
+
+
+def test_a_gate_that_is_refused_again_is_one_entry():
+    assert briefed(refused_gate("orders") * 2) == briefed(refused_gate("orders"))
+
+
+@pytest.mark.parametrize(("item", "plan"), [("customers", "p"), ("orders", "q")])
+def test_a_gate_with_another_cost_or_plan_is_another_entry(item, plan):
+    lines = briefed(refused_gate("orders") + refused_gate(item, plan))
+    assert lines.count("✗ gate 'drop' was not approved (section 5.1)") == 2
+    assert f"  {item}" in lines
 
 
 def test_distinct_problems_are_all_kept():
