@@ -3,9 +3,15 @@
 const INTERVAL = 3000; // milliseconds
 const PATIENCE = 3; // questions without an answer
 
+// Returns the parts of a text, with those between backticks as code.
+function withCode(text) {
+  const code = (textContent) => Object.assign(document.createElement("code"), { textContent });
+  return text.split("`").map((part, index) => (index % 2 ? code(part) : part));
+}
+
 function render({ model, el }) {
   const warning = Object.assign(document.createElement("div"), { className: "rc-trouble", hidden: true });
-  warning.textContent = model.get("warning");
+  warning.append(...withCode(model.get("warning")));
   warning.setAttribute("role", "alert");
   el.append(warning);
   let unanswered = 0;

@@ -347,6 +347,7 @@ def test_a_killed_kernel_leaves_a_session_that_died(
     assert history.chapters[0].sections[-1].outcome == "died"
     assert sorted(tags(registry, "web/shop")) == ["1.0", "1.1", "stable"]
     expect(page.get_by_text("no longer answers")).to_be_visible()
+    expect(page.get_by_role("alert").locator("code")).to_have_text("runbook record show")
     page.close()
 
 
