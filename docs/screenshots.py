@@ -79,13 +79,6 @@ def report(page: Page, site: Path) -> Iterator[None]:
 
 
 @contextmanager
-def records(page: Page, site: Path) -> Iterator[None]:
-    """The index of all records."""
-    page.goto((upwards("outputs") / "index.html").absolute().as_uri())
-    yield
-
-
-@contextmanager
 def console(page: Page, site: Path) -> Iterator[None]:
     """The registry console, which asks before it deletes a tag."""
     with served("console", str(site), "--mode", "apply") as address:
@@ -156,7 +149,6 @@ def chapter(page: Page, site: Path) -> Iterator[None]:
 
 PICTURES: Mapping[str, Callable[[Page, Path], AbstractContextManager[None]]] = {
     "report": report,
-    "records": records,
     "console": console,
     "board": board,
     "chapter": chapter,
