@@ -2,7 +2,7 @@
 
 A host that is switched off answers nothing, and neither does a running one behind a firewall. So silence alone is not
 enough: the leaders of ZooKeeper and Mesos must answer, and no leader may count on the host. Marathon may be without a
-leader: its only instance can be the lost one, and a broken Marathon must not delay the repair of a quorum. The check
+leader: its only instance can be the lost one, and the repair of a quorum must not wait for its election. The check
 then warns of what it could not see.
 """
 
