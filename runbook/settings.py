@@ -23,6 +23,7 @@ from runbook._util.paths import NotLocal, local_path
 from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.site.errors import record_errors
 from runbook.site.schema import Parameters
+from runbook.site.values import Notification
 from runbook.site.yaml_source import parse, read_text
 
 FILE = "RUNBOOK_SETTINGS"
@@ -44,7 +45,7 @@ class OperatorSettings(Parameters):
     """All settings. `notify` is a command that is run when a record closes."""
 
     signing: SigningSettings = SigningSettings()
-    notify: str | None = None
+    notify: Notification | None = None
 
 
 def directory() -> Path:

@@ -11,10 +11,12 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from runbook._util import notify_syntax
 from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, print_briefing, record_to_follow
 from runbook.cli.gates import with_plan
 from runbook.cli.path_types import SIGNING_KEY
+from runbook.errors import COMMAND_LINE, ParameterError
 
 if TYPE_CHECKING:
     from runbook.rollout.run import Finished
@@ -93,6 +95,14 @@ def given_options(ctx: click.Context, names: Collection[str]) -> dict[str, Any]:
     return {name: ctx.params[name] for name in names if ctx.get_parameter_source(name) is not ParameterSource.DEFAULT}
 
 
+def _check_notify(command: str | None) -> None:
+    try:
+        if command:
+            notify_syntax.split(command)
+    except ValueError as error:
+        raise ParameterError.of(COMMAND_LINE, "--notify", str(error), notify_syntax.HINT) from None
+
+
 @dataclass(frozen=True)
 class Invocation:
     """The options of one command. `given` has those for `rollout.start` that the command line sets."""
@@ -125,6 +135,7 @@ class Invocation:
         if retried and "plan" in given:
             raise click.UsageError("--retry-failed runs other hosts and sections than a plan showed: remove --plan")
         sign, notify, as_json = given.pop("sign", None), given.pop("notify", None), given.pop("as_json", False)
+        _check_notify(notify)
         given = with_plan(given, resumed=bool(resumed), site_named=ctx.params.get("site") is not None)
         return cls(given, resumed, retried, accept_changes, sign, notify, as_json)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 import shutil
 import signal
@@ -18,7 +17,9 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
+from runbook._util import notify_syntax
 from runbook._util.interactive import operator
+from runbook._util.notify_syntax import MAILTO as MAILTO
 from runbook.errors import ParameterError, RecordError
 from runbook.outcomes import Outcome
 
@@ -26,26 +27,19 @@ VARIABLE = "RUNBOOK_NOTIFY"
 """Environment variable with a command, as for `--notify`, which takes precedence."""
 DEADLINE = 30.0
 """Seconds after which the command is ended."""
-MAILTO = "mailto:"
-"""Begins a list of addresses, with commas between them, in place of a command."""
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """The PATH of a unit (systemd.exec(5)). `sendmail` is looked up here too, since many users' PATH lacks it."""
-_ADDRESS = re.compile(r"\w[\w.+=-]*(@\w[\w.-]*)?", re.ASCII)
 _LONGEST_LINE = 998  # bytes, in a mail without an encoding (RFC 5322, 2.1.1)
 _UNEVENTFUL = (Outcome.OK, Outcome.CHANGED, Outcome.WOULD_CHANGE)
 
 
 def words_of(command: str) -> list[str]:
     """Return the program of a notification, and its arguments. Raises ValueError if it is malformed."""
+    words = notify_syntax.split(command)
     if not command.startswith(MAILTO):
-        if words := shlex.split(command):
-            return words
-        raise ValueError("the command is empty")
-    addresses = command.removeprefix(MAILTO).split(",")
-    if not all(map(_ADDRESS.fullmatch, addresses)):
-        raise ValueError(f"expected addresses after {MAILTO}, with only commas between them")
+        return words
     # -odi delivers in the foreground: systemd kills what is left when a unit ends.
-    return [shutil.which("sendmail", path=SYSTEM_PATH) or "/usr/sbin/sendmail", "-i", "-odi", *addresses]
+    return [shutil.which("sendmail", path=SYSTEM_PATH) or "/usr/sbin/sendmail", "-i", "-odi", *words]
 
 
 def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: str | None = None) -> None:
@@ -85,7 +79,7 @@ def _deliver(command: str, directory: Path, outcome: str) -> str | None:
         return _run([*words, str(directory), outcome])
     if outcome in _UNEVENTFUL:
         return None
-    return _run(words, _mail(command.removeprefix(MAILTO), directory, outcome))
+    return _run(words, _mail(",".join(notify_syntax.split(command)), directory, outcome))
 
 
 def _mail(addresses: str, directory: Path, outcome: str) -> bytes:

@@ -109,7 +109,7 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
     yield from heading(history)
     coverage = Coverage.of(history)
     yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
-    for note in history.notes:
+    for note in dict.fromkeys(history.notes):
         yield Text(f"note: {note}")
     if history.stopped:
         yield Text(f"stopped: {history.stopped}", "bold red")

@@ -17,6 +17,7 @@ from runbook.records.process import ProcessIdentity
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.running.protocol import Runnable
+from runbook.site.effects import partly_without_effect
 
 RENEWAL = 30.0
 """Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
@@ -64,6 +65,20 @@ class ChapterRecord:
             return
         if note := self._workspace.missing_before(self._chapter.number, self._chapter.mode):
             self._recording.note(note)
+
+    def note_parameters_without_effect(self) -> None:
+        """Warn of each parameter that has no effect: its edit would otherwise pass as `ok`."""
+        site = self._chapter.site
+        notes = [
+            events.Note.warning(f"{problem.place}: {problem.field}: {problem.message}; {problem.hint}")
+            for problem in site.without_effect()
+        ]
+        if not self._chapter.is_operation:
+            notes += map(events.Note, partly_without_effect(site, site.source))
+        for note in notes:
+            events.emit_note(note)
+            if is_interactive():  # a rollout shows its notes at the end
+                print_note(note.marked)
 
     def append(self, event: events.Event) -> None:
         """Write an event to the journal. Raises RecordError."""

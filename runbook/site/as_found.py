@@ -5,16 +5,19 @@ docs/reference/adoption.md describes each kind of entry. Steps read them through
 
 from __future__ import annotations
 
+import ipaddress
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from runbook.secrets.recognition import holds_secret
 from runbook.site.declared import DaemonRole
 from runbook.site.errors import did_you_mean
 from runbook.site.overrides import OverridableSite
 from runbook.site.ports import PortRanges
+from runbook.site.resources import parse_attributes, parse_resources
 from runbook.site.schema import SiteParameters
 from runbook.site.source import Location
+from runbook.site.values import DURATION_UNIT, shortened
 
 FLAGS: Mapping[DaemonRole, Mapping[str, tuple[str, ...]]] = {
     "mesos_master": {
@@ -51,6 +54,42 @@ _VALUES = {
 }
 """The names of the other entries, and the form of their values, as regular expressions."""
 
+_MESOS_PORTS = PortRanges.parse("31000-32000")
+"""What a slave offers if its resources name no ports."""
+
+
+def _matching(pattern: str) -> Callable[[str], object]:
+    def parse(text: str) -> None:
+        if not re.fullmatch(pattern, text, re.ASCII):
+            raise ValueError(text)
+
+    return parse
+
+
+def _port(text: str) -> None:
+    if not re.fullmatch("[0-9]{1,5}", text) or int(text) > 65535:  # 0 stands for any free port
+        raise ValueError(text)
+
+
+_ZK_URL = "zk://[^/]+/.*"
+_CONTAINERIZER = "(docker|mesos|external)"
+_FLAG_FORMS: Mapping[str, tuple[Callable[[str], object], str]] = {
+    "resources": (parse_resources, "cpus:2;mem(prod):768, with `;` between resources, and megabytes without a unit"),
+    "attributes": (parse_attributes, "rack:r1;level:3"),
+    "quorum": (_matching("0*[1-9][0-9]{0,8}"), "2"),
+    "ip": (ipaddress.ip_address, "192.0.2.10"),
+    "zk": (_matching(_ZK_URL), "zk://HOST:2181,HOST:2181/ZNODE"),
+    "master": (_matching(rf"{_ZK_URL}|https?://\S+|[\w.@:-]+"), "zk://HOST:2181,HOST:2181/ZNODE, or HOST:PORT"),
+    "containerizers": (_matching(f"{_CONTAINERIZER}(,{_CONTAINERIZER})*"), "docker,mesos"),
+    "executor_registration_timeout": (_matching(rf"(\d+\.?\d*|\.\d+){DURATION_UNIT}"), "5mins"),
+    **dict.fromkeys(("port", "http_port", "LIBPROCESS_PORT"), (_port, "8080")),
+    **dict.fromkeys(("hostname", "LIBPROCESS_IP", "mesos_user"), (_matching(r"\S+"), "name, without blanks")),
+}
+"""For flags that are not free text: a parser that raises ValueError, and an example.
+
+They accept whatever a running daemon may have, which is more than the parameters of these flags do.
+"""
+
 
 def flag_entry(role: DaemonRole, flag: str) -> str:
     """Return the name of the entry for a flag or variable of a daemon."""
@@ -58,6 +97,11 @@ def flag_entry(role: DaemonRole, flag: str) -> str:
 
 
 _FLAG_ROLES = {flag_entry(role, flag): role for role, flags in FLAGS.items() for flag in flags}
+
+
+def is_flag_entry(name: str) -> bool:
+    """Return whether an entry keeps a flag or variable of a daemon."""
+    return name in _FLAG_ROLES
 
 
 def found_on(site: SiteParameters, host: str) -> dict[str, str | None]:
@@ -76,7 +120,7 @@ def found_flags(site: OverridableSite, host: str, role: DaemonRole) -> dict[str,
 
 def with_ports(resources: str, ports: PortRanges) -> str:
     """Add the ports of the parameters to resources that name none, unless these are JSON, or Mesos offers the same."""
-    if "ports" in resources or resources.startswith("[") or ports == PortRanges.parse("31000-32000"):
+    if "ports" in resources or resources.startswith("[") or ports == _MESOS_PORTS:
         return resources
     return f"{resources};ports:{ports}"
 
@@ -98,6 +142,40 @@ def displaced(site: SiteParameters) -> Iterator[tuple[Location, str]]:
                 yield ("hosts", position, *rest), own[0]
         if not is_used:
             yield (section, *rest), names[0]
+
+
+def with_other_ports(site: OverridableSite) -> Iterator[tuple[Location, str]]:
+    """Yield each slave whose entry gives it other ports than `mesos.slave.ports`, after the place of that parameter."""
+    for position, host in enumerate(site.hosts):
+        flags = found_flags(site, host.name, "mesos_slave")
+        resources = flags.get("resources") or ""
+        if "resources" not in flags or resources.startswith("file://"):
+            continue
+        taken = PortRanges.of(site.listening(host).values())  # the parameter cannot have these
+        if _ports_in(resources) - taken == site.on(host).mesos.slave.ports:
+            continue
+        if "mesos.slave.ports" in host.overrides:
+            yield ("hosts", position, "overrides", "mesos.slave.ports"), host.name
+        else:
+            yield ("mesos", "slave", "ports"), host.name
+
+
+def _ports_in(resources: str) -> PortRanges:
+    """Return the ports that a slave with this flag offers to any role."""
+    if "ports" not in resources:
+        return _MESOS_PORTS
+    ports = PortRanges()
+    for (name, _), value in parse_resources(resources).items():
+        if name == "ports" and isinstance(value, PortRanges):
+            ports |= value
+    return ports
+
+
+def kept_flags(site: SiteParameters) -> Iterator[tuple[str, tuple[str, ...], list[str]]]:
+    """Yield each entry of a flag: its name, the parameters that it replaces, and the hosts on which it does."""
+    for name, values in site.as_found.items():
+        if name in _FLAG_ROLES and values:
+            yield name, FLAGS[_FLAG_ROLES[name]][name.partition(".")[2]], list(values)
 
 
 def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
@@ -123,6 +201,21 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
                 yield place, f"names another znode than {field}", "give both the znode on which the cluster runs"
             elif not (role and value is None) and not re.fullmatch(form or _ANY, value or ""):
                 yield place, f"not a value for {name}", "restore the value that `adopt` wrote, or remove it"
+            elif role and value and (example := _example_if_invalid(name, value)):
+                yield place, f"{shortened(value)!r} is not a value for {name}", f"write it like {example}"
+
+
+def _example_if_invalid(name: str, value: str) -> str:
+    """Return an example if the daemon would refuse this value of a flag's entry; otherwise an empty text."""
+    flag = name.partition(".")[2]
+    if flag not in _FLAG_FORMS or value.startswith("file://"):  # Mesos reads such a value from that file
+        return ""
+    parse, example = _FLAG_FORMS[flag]
+    try:
+        parse(value.strip())
+    except ValueError:
+        return example
+    return ""
 
 
 def _other_znode(site: SiteParameters, name: str, value: str | None) -> str:

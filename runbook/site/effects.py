@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from runbook._util.wording import first
 from runbook.errors import Problem
 from runbook.site.app_fields import unknown_fields
 from runbook.site.app_files import Declaration
-from runbook.site.as_found import displaced
-from runbook.site.overrides import OVERRIDABLE, uses
+from runbook.site.as_found import displaced, kept_flags, with_other_ports
+from runbook.site.overrides import OVERRIDABLE, OverridableSite, uses
 from runbook.site.roles import Role
 from runbook.site.schema import SiteParameters
-from runbook.site.source import ParameterFile
+from runbook.site.source import Location, ParameterFile
+from runbook.site.values import is_public_key
 
 _SECTIONS: Mapping[str, Role] = {
     "zookeeper": "zookeeper",
@@ -29,7 +31,7 @@ _SECTIONS: Mapping[str, Role] = {
 """The role without which a section has no effect."""
 
 
-def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
+def without_effect(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
     """Yield a problem for each such parameter of a loaded site."""
     for field, cause, remedy in _unused(site):
         if file.gives(field):
@@ -37,6 +39,8 @@ def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Proble
     for place, entry in displaced(site):
         if place in file.lines:
             yield file.problem(place, f"no effect, because as_found has {entry}", "edit or remove that entry")
+    yield from _displaced_ports(site, file)
+    yield from _unusable_recipients(site, file)
     yield from unknown_in_apps([Declaration("", site.mysql.definition or {}, file, ("mysql", "definition"), False)])
     for name in site.artifacts.keys() - {site.marathon.artifact, site.zookeeper.artifact}:
         hint = "name it in marathon.artifact or zookeeper.artifact, or remove it"
@@ -45,6 +49,42 @@ def without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[Proble
         location = ("hosts", position, "ssh", "become_password")
         if host.ssh.become_password and host.ssh.become != "sudo" and location in file.lines:
             yield file.problem(location, "no effect, because it does not use sudo", "set become: sudo, or remove it")
+
+
+def _displaced_ports(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
+    """Unlike the other parameters of the flag, the ports stay in an adopted file: rules and checks read them."""
+    slaves: dict[Location, list[str]] = {}
+    for place, host in with_other_ports(site):
+        slaves.setdefault(place, []).append(host)
+    for place, names in slaves.items():
+        if place in file.lines:
+            message = f"no effect on {first(names, 5)}, because mesos_slave.resources of as_found gives other ports"
+            yield file.problem(place, message, "write the same ports in both places")
+
+
+def _unusable_recipients(site: SiteParameters, file: ParameterFile) -> Iterator[Problem]:
+    """A mistyped key is not refused, because that would also stop the commands that encrypt nothing."""
+    if not site.backups.recipients:
+        return
+    from runbook._util import public_keys  # loads pyrage
+
+    for position, recipient in enumerate(site.backups.recipients):
+        try:
+            if is_public_key(recipient):
+                public_keys.parse(public_keys.without_comment(recipient))
+        except ValueError as error:
+            yield file.problem(("backups", "recipients", position), f"{error}, so backups fail", public_keys.HINT)
+
+
+def partly_without_effect(site: SiteParameters, file: ParameterFile) -> Iterator[str]:
+    """Yield a sentence on each parameter of the file that some hosts use, while `as_found` replaces it on others.
+
+    That is normal for an adopted cluster, and so no problem.
+    """
+    unused = {".".join(map(str, place)) for place, _ in displaced(site)}
+    for entry, fields, hosts in kept_flags(site):
+        if given := [field for field in fields if file.gives(field) and field not in unused]:
+            yield f"as_found keeps {entry} on {first(hosts, 5)}, in place of {' and '.join(given)}"
 
 
 def unknown_in_apps(apps: Iterable[Declaration]) -> Iterator[Problem]:

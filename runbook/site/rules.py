@@ -258,6 +258,8 @@ def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> It
                 hint = "write a path, or null to disable the lock"
             case ("hosts", _, "ssh", str(name)) if getattr(site.ssh, name, None) is not None:
                 hint = f"write a value, or null if this host must not use ssh.{name}"
+            case ("as_found", str(name), _) if as_found.is_flag_entry(name):
+                hint = "write the value, or null if no file must set the flag; remove the host to use the parameters"
             case _ if any(place[:length] in sections for length in range(len(place))):
                 hint = "write a value: true turns a switch on, and null removes the setting from the hosts"
             case _:

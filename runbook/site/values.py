@@ -19,6 +19,7 @@ from typing import Annotated
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, WithJsonSchema, WrapValidator
 from pydantic_core import PydanticCustomError
 
+from runbook._util import notify_syntax
 from runbook._util.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path
 from runbook.site.characters import lookalike
 
@@ -147,6 +148,15 @@ def _no_private_key(value: object) -> object:
 def is_public_key(text: str) -> bool:
     """Return whether a recipient is a key of age or SSH, and not the path of a file."""
     return re.fullmatch(r"age1\w+|ssh-\S+ .+", text) is not None
+
+
+def _notification(text: str) -> str:
+    try:
+        if text:  # empty: none
+            notify_syntax.split(text)
+    except ValueError as error:
+        raise refusal(str(error), notify_syntax.HINT) from None
+    return text
 
 
 def _recipient(text: str, info: ValidationInfo) -> str:
@@ -301,6 +311,9 @@ KeyFile = Annotated[LocalPath, BeforeValidator(_no_private_key)]
 Recipient = Annotated[str, BeforeValidator(_no_private_key), AfterValidator(_recipient)]
 """A public key of age or SSH, or the `LocalPath` of a file with such keys."""
 
+Notification = Annotated[str, AfterValidator(_notification)]
+"""A command, quoted as in a shell, or `mailto:` with addresses."""
+
 KeepCount = Annotated[int, Field(strict=True), AfterValidator(_keep_count)]
 Period = Annotated[str, _matching(PERIOD, "a period", PERIOD_HINT)]
 
@@ -326,11 +339,9 @@ ImageTag = Annotated[str, AfterValidator(_image_name)]
 
 Day = Annotated[date, BeforeValidator(_day)]
 
+DURATION_UNIT = "(ns|us|ms|secs|mins|hrs|days|weeks)"
 Duration = Annotated[
-    str,
-    _matching(
-        r"\d{1,9}(\.\d{1,9})?(ns|us|ms|secs|mins|hrs|days|weeks)", "a duration of Mesos", "write, for instance, 5mins"
-    ),
+    str, _matching(rf"\d{{1,9}}(\.\d{{1,9}})?{DURATION_UNIT}", "a duration of Mesos", "write, for instance, 5mins")
 ]
 Attribute = Annotated[
     str, _matching(r"[A-Za-z0-9_/][A-Za-z0-9_/.-]*", "an attribute value", "use letters, digits and _ / . -")

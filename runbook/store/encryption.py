@@ -15,6 +15,7 @@ import pyrage
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
+from runbook._util import public_keys
 from runbook._util.hashing import sha256
 from runbook._util.paths import NotText, decode, read_regular
 from runbook.errors import BackupError
@@ -43,12 +44,11 @@ class Recipients:
             if not lines:
                 raise BackupError(f"{item}: no public key", "name a file such as ~/.ssh/id_ed25519.pub")
             for line in lines:
-                key = " ".join(line.split()[: 2 if line.startswith("ssh-") else 1])
+                key = public_keys.without_comment(line)
                 try:
-                    _recipient(key)
-                except pyrage.RecipientError:  # the message would quote what may be a private key
-                    hint = "give public keys of age (age1…) or SSH (Ed25519 or RSA), such as ~/.ssh/id_ed25519.pub"
-                    raise BackupError(f"{'a recipient' if literal else item}: not a public key", hint) from None
+                    public_keys.parse(key)
+                except ValueError as error:
+                    raise BackupError(f"{'a recipient' if literal else item}: {error}", public_keys.HINT) from None
                 keys.add(key)
         return cls(tuple(sorted(keys)))
 
@@ -65,7 +65,7 @@ class Recipients:
             return
         source, sink = _Source(iter(chunks)), _Sink(write)
         try:
-            pyrage.encrypt_io(source, sink, [_recipient(key) for key in self.keys])
+            pyrage.encrypt_io(source, sink, [public_keys.parse(key) for key in self.keys])
         except BaseException:
             if cause := source.error or sink.error:
                 raise cause from None
@@ -175,10 +175,6 @@ class _Sink(io.RawIOBase):
             self.error = self.error or error
             raise
         return len(data)
-
-
-def _recipient(key: str) -> Any:
-    return (pyrage.ssh.Recipient if key.startswith("ssh-") else pyrage.x25519.Recipient).from_str(key)
 
 
 def _as_openssh(key: bytes) -> bytes:

@@ -56,7 +56,7 @@ def test_failure_is_a_note(tmp_path: Path, notes: list[str], monkeypatch: pytest
     assert [note.removeprefix(f"{RECORD.name}: the notification failed: ") for note in notes] == [
         f"{tmp_path}/broken: exit status 3: no mail server",
         f"[Errno 2] No such file or directory: '{tmp_path}/missing'",
-        "No closing quotation",
+        "the command cannot be split into words: no closing quotation",
         f"{tmp_path}/slow was ended after 0 s",
     ]
 

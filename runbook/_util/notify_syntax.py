@@ -1,0 +1,30 @@
+"""The syntax of `notify`, which is checked when a file is loaded, and used when a record closes."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+MAILTO = "mailto:"
+"""Begins a list of addresses, with commas between them, in place of a command."""
+HINT = "write mailto:ADDRESS,ADDRESS, or the absolute path of a program with its arguments, quoted as in a shell"
+_ADDRESS = re.compile(r"\w[\w.+=-]*(@\w[\w.-]*)?", re.ASCII)
+
+
+def split(notify: str) -> list[str]:
+    """Return the addresses after `mailto:`, or else the words of a command.
+
+    Raises ValueError. Its message does not quote the text, which may have the token of a webhook.
+    """
+    if notify.startswith(MAILTO):
+        addresses = [address.strip() for address in notify.removeprefix(MAILTO).split(",")]
+        if not all(map(_ADDRESS.fullmatch, addresses)):
+            raise ValueError(f"expected addresses after {MAILTO}, with commas between them")
+        return addresses
+    try:
+        words = shlex.split(notify)
+    except ValueError as error:
+        raise ValueError(f"the command cannot be split into words: {str(error).lower()}") from None
+    if not words:
+        raise ValueError("the command is empty")
+    return words
