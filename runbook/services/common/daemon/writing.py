@@ -139,12 +139,22 @@ def _own_edits(name: str, value: str | None, flags: Flags) -> list[Edit]:
     if _reads_own_places(flags) and _is_passed_twice(name, flags):
         return [home]  # `FlagDirectory` names both places
     if value is None:
-        is_removed = _is_at(home, current, flags) and current.value != flags.source.implied.get(name)
-        return [home] if is_removed else []
+        return _remove_own(home, current, flags)
     if _same(name, current.value, value, flags) and _digest(current.value) == _digest(value):
         is_watched = _is_at(home, current, flags) and _is_spelled_alike(home, current, flags)
         return [home] if is_watched else []
     return _change_own(name, value, current, flags)
+
+
+def _remove_own(home: Edit, current: ConfiguredFlag, flags: Flags) -> list[Edit]:
+    """Return the edits for a setting with a parameter of its own that is set, and must not be."""
+    if current.value == flags.source.implied.get(home.name):
+        return []
+    if _is_at(home, current, flags):
+        return [home]
+    if _reads_own_places(flags) and current.path == f"{flags.source.directory}/{home.name}":
+        return [Edit(home.name, None, current.path)]  # its home is a variable, such as LOGS
+    return []
 
 
 def _add_own(name: str, value: str | None, flags: Flags) -> list[Edit]:

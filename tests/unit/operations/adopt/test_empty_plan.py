@@ -196,6 +196,14 @@ def test_a_wrong_entry_is_refused(entry: str, message: str) -> None:
     assert (4, message) in [(problem.line, problem.message) for problem in error.value.problems]
 
 
+def test_a_new_file_for_a_flag_that_was_unset_is_removed(adopt) -> None:
+    cluster = DrawnCluster(10)
+    adopted = adopt(cluster)
+    assert adopted.data["as_found"]["mesos_slave.log_dir"]["node1"] is None
+    start(cluster.hosts["node1"].write("/etc/mesos-slave/log_dir", "/data/logs\n"), "mesos-slave")
+    assert any("/etc/mesos-slave/log_dir" in step for _, step in adopted.differences("verify"))
+
+
 def test_ports_can_change_beside_reservations(adopt, cluster: DrawnCluster) -> None:
     adopted = adopt(cluster)
     node = next(host for host in adopted.data["hosts"] if host["name"] == "node1")
