@@ -142,6 +142,12 @@ def distinct_settings(site: Site, role: DaemonRole) -> list[str]:
     return sorted({json.dumps(site.declared(host, role), sort_keys=True, default=str) for host in site.having(role)})
 
 
+def value_in_use(site: Site, name: str) -> object:
+    """Return an overridable parameter for a `configuration`: its value, or its values if the hosts differ."""
+    values = site.values_in_use(name)
+    return values[0] if len(values) == 1 else sorted(values, key=str)
+
+
 def _parsed(text: str) -> DrillNote | None:
     try:
         return DrillNote.model_validate_json(text)

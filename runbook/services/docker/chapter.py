@@ -18,7 +18,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import daemon_containers
-from runbook.services.common.drills import distinct_settings
+from runbook.services.common.drills import distinct_settings, value_in_use
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
 from runbook.services.marathon.apps import temporary
@@ -228,7 +228,8 @@ class DockerHosts(ChapterWithApps):
     def _drilled_parameters(self) -> object:
         site = self.site
         images = sorted(image.tag for image in site.images.values())
-        return [site.docker.version, distinct_settings(site, "docker"), site.mesos.slave.containerizers, images]
+        version = value_in_use(site, "docker.version")
+        return [version, distinct_settings(site, "docker"), value_in_use(site, "mesos.slave.containerizers"), images]
 
     def _run_stand_in(self) -> CheckOutcome:
         if self._image_with_shell is None:

@@ -30,7 +30,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
-from runbook.services.common.drills import distinct_settings, why_off
+from runbook.services.common.drills import distinct_settings, value_in_use, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable
 from runbook.services.marathon.apps import checks as app_checks
@@ -465,7 +465,7 @@ class MarathonChapter(ChapterWithApps):
         return result
 
     def _drilled_parameters(self) -> object:
-        return [self.site.marathon.version, distinct_settings(self.site, "marathon")]
+        return [value_in_use(self.site, "marathon.version"), distinct_settings(self.site, "marathon")]
 
     def _declared(self, name: str) -> App | None:
         return next((dict(app) for key, app in self.site.apps.items() if app_id(key) == app_id(name)), None)

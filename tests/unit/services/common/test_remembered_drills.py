@@ -13,7 +13,8 @@ from runbook.facts import Unknown
 from runbook.remote.checks import CheckOutcome, CheckResult
 from runbook.remote.engine.targets import Targets
 from runbook.remote.hosts import Hosts
-from runbook.services.common.drills import RememberedDrill
+from runbook.services.common.drills import RememberedDrill, value_in_use
+from runbook.site import Site
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.host import ModelHost, on_models
 
@@ -71,3 +72,11 @@ def test_no_drill_runs_on_selected_hosts_or_with_an_unknown_note(hosts: Hosts, m
 def test_a_stored_note(hosts: Hosts, length: int | None, is_due: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: ModelHost().write(drill(hosts)._path, FORMAT_1.read_text()[:length]))
     assert (drill(hosts).why_not_due() == "") is is_due
+
+
+@pytest.mark.parametrize(("overrides", "value"), [("{}", "v1"), ("{docker.version: v2}", ["v1", "v2"])])
+def test_an_override_is_part_of_the_configuration(overrides: str, value: object) -> None:
+    first = "{name: a, address: 192.0.2.1, roles: [docker]}"
+    second = f"{{name: b, address: 192.0.2.2, roles: [docker], overrides: {overrides}}}"
+    site = Site.parse(f"name: x\ndocker: {{version: v1}}\nhosts: [{first}, {second}]", Path("x.yml"))
+    assert value_in_use(site, "docker.version") == value
