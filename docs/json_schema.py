@@ -13,6 +13,7 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
 from runbook.site import GATES
+from runbook.site.overrides import OVERRIDABLE
 from runbook.site.schema import SiteParameters
 
 Describe = Callable[[type[BaseModel], str], str]
@@ -42,6 +43,8 @@ def text(describe: Describe) -> str:
     for section in sections.values():
         _allow_empty(section)
     _add_short_forms(schema["properties"])
+    _add_overrides(schema)
+    schema["patternProperties"] = {"^x-": {"description": "A place for an anchor; the runbook does not read it."}}
     heading = {"$schema": "http://json-schema.org/draft-07/schema#", "title": "The parameters of a cluster"}
     return json.dumps(schema | heading, indent=1, sort_keys=True) + "\n"
 
@@ -57,3 +60,17 @@ def _add_short_forms(fields: JsonSchemaValue) -> None:
     gate = {"type": "string", "examples": list(GATES)}  # no enum: a site may have gates of its own
     fields["approvals"]["items"] = {"anyOf": [gate, fields["approvals"]["items"]]}
     fields["approvers"] |= {"type": ["integer", "object", "null"], "minimum": 1, "maximum": 2, "default": 1}
+
+
+def _add_overrides(schema: JsonSchemaValue) -> None:
+    """Give each key of a host's `overrides` the schema of its parameter."""
+    sections = schema["definitions"]
+    keys = {}
+    for name in OVERRIDABLE:
+        field = schema
+        for part in name.split("."):
+            if "$ref" in field:
+                field = sections[field["$ref"].rpartition("/")[2]]
+            field = field["properties"][part]
+        keys[name] = {key: value for key, value in field.items() if key != "default"}
+    sections["HostParameters"]["properties"]["overrides"] |= {"properties": keys, "additionalProperties": False}

@@ -43,6 +43,7 @@ def test_every_parameter_file_of_the_repository_that_loads_is_valid():
         "approvers: 1",
         "approvals: [restart-docker, {gate: kill-task, until: 2030-01-01}]",
         "mysql: {mem: 2G}",
+        "x-login: &login {user: operator}\nssh: *login",
         "open_ports: [8000-9100, 22]",
         "marathon: {flags: {max_apps: 5, ha: true, webui_url: null}}",
     ],
@@ -61,6 +62,8 @@ def test_short_forms_are_valid(text):
         (SMALL + "require_reason: perhaps", "$.require_reason"),
         (SMALL.replace("docker", "dokcer"), "$.hosts[0].roles[0]"),
         ("name: x", "$"),
+        (SMALL.replace("roles:", "overrides: {docker.verison: a}, roles:"), "$.hosts[0].overrides"),
+        (SMALL.replace("roles:", "overrides: {docker.package: 1}, roles:"), "$.hosts[0].overrides['docker.package']"),
     ],
 )
 def test_a_mistake_is_marked(text, place):
