@@ -8,7 +8,7 @@ from typing import Literal
 
 import msgspec
 
-from runbook._util.wording import first
+from runbook._util.wording import first, plural
 from runbook.export import clients, decisions, directory, secret_script
 from runbook.export.compose import writer as compose
 from runbook.export.decisions import Decisions
@@ -39,7 +39,7 @@ def export(target: Target, content: SourceContent, to: Path) -> ExportReport:
     planned = plan(content, decisions.load(path, target, ids) if os.path.lexists(path) else Decisions())
     files, result = convert(target, planned)
     result.warnings.extend([*acceptance.warnings(planned, result, path), *_changed_secrets(to, result)])
-    result.warnings.extend(_idle_decisions(planned))
+    result.warnings.extend([*_idle_decisions(planned), *_uninspected_images(planned)])
     templates = {decisions.FILE: _template(target, planned, result.proposals)}
     if target == "kubernetes":
         templates |= kustomization.first_patches(to)
@@ -71,6 +71,16 @@ def _idle_decisions(planned: ExportPlan) -> list[str]:
         if decided.own(app.item.id).service_type and not app.workload.offered_ports:
             idle.append(f"apps.{app.item.id}.service_type")
     return [f"{first(idle, 10)}: matches no image, port or label; correct or remove it"] if idle else []
+
+
+def _uninspected_images(planned: ExportPlan) -> list[str]:
+    """Return a warning if the source did not show some images. No remark can then name their volumes."""
+    images = {container.image.value for app in planned.apps for container in app.workload.containers}
+    unknown = images - {"", *planned.content.images}
+    if not unknown:
+        return []
+    risk = "data in a VOLUME that the app does not mount is not moved, also for a ready app"
+    return [f"{plural(len(unknown), 'image')} not inspected: {risk}; check with `docker image inspect`"]
 
 
 def _changed_secrets(to: Path, result: ExportReport) -> list[str]:

@@ -124,7 +124,7 @@ class ExportReport(msgspec.Struct, frozen=True):
     """An export. `notes`: what the source could not provide.
 
     `causes`: worst first. `proposals`: entries for the decision `replace`. `command`: what provides the secrets and
-    namespaces, in the directory of the export. `warnings`: on the decisions, and on changes since the last export.
+    namespaces, in the directory of the export. `warnings`: on decisions, images, and changes since the last export.
     `differences`: what changes for every app. `order`: in which the apps can move. `prerequisites`: what the target
     must have for the names and routes.
     """

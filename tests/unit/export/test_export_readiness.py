@@ -127,7 +127,7 @@ def test_the_template_proposes_a_node_for_each_slave() -> None:
 
 def test_a_decision_that_matches_nothing_gets_a_warning() -> None:
     decisions = {"registries": {"old.test": "new.test"}, "apps": {"/a": {"service_type": "NodePort"}}}
-    (warning,) = export("kubernetes", app(settings={"portMappings": []}), **decisions).warnings
+    warning, _ = export("kubernetes", app(settings={"portMappings": []}), **decisions).warnings
     assert "registries.old.test" in warning
     assert "apps./a.service_type" in warning
 
@@ -169,3 +169,9 @@ def test_quotes_are_followed_from_one_secret_to_the_next() -> None:
     command = [word.replace("$$", "$") for word in deployment["spec"]["template"]["spec"]["containers"][0]["command"]]
     output = subprocess.check_output(command, env={f"SECRET_CMD_{n}": f"';{n}" for n in range(1, 5)}, text=True)
     assert output == "# --password ';1 --token ';2 . .  --password ';3 . --password ';4\n"
+
+
+def test_an_image_that_was_not_inspected_gets_a_warning_although_its_app_is_ready() -> None:
+    report = export("kubernetes", app())
+    assert report.apps[0].status == "ready"
+    assert [warning.partition(":")[0] for warning in report.warnings] == ["1 image not inspected"]
