@@ -11,7 +11,7 @@ refuse() {
 The lab cannot run here: $1.
 hint: $2
 
-Nothing was installed. These work without a lab:
+Nothing was installed. outputs/example/README.md shows the record of a rollout. These work without a lab:
   make test           the checks and the quick tests, on Linux
   make environment    the command .venv/bin/runbook, for your own cluster and the record in outputs/example
 END

@@ -15,7 +15,7 @@ import math
 import shlex
 import shutil
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, TypeVar
@@ -23,8 +23,8 @@ from typing import Annotated, TypeVar
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, PlainValidator, ValidationError, ValidationInfo
 
 from runbook._util.paths import STORE_HINT
-from runbook.errors import ParameterError
-from runbook.site.errors import record_errors
+from runbook.errors import ParameterError, Problem
+from runbook.site.errors import STRING_HINT, record_errors
 from runbook.site.roles import Role
 from runbook.site.schema import BackupParameters, HostParameters, Parameters
 from runbook.site.site import Site
@@ -74,8 +74,15 @@ def validated(model: type[ArgumentsT], given: Mapping[str, object], site: Site |
         if file.data[name] == "" and not file.is_refused((name,)):
             file.refuse((name,), "required parameter missing", f"set it with -p {name}=VALUE")
     if file.problems:
-        raise ParameterError(file.problems)
+        raise ParameterError(map(_for_papermill, file.problems))
     return arguments
+
+
+def _for_papermill(problem: Problem) -> Problem:
+    """Papermill's `-p` reads digits as a number, and the shell removes quotes around them."""
+    if problem.hint != STRING_HINT:
+        return problem
+    return replace(problem, hint=f"{STRING_HINT}; with papermill, pass it with -r instead of -p")
 
 
 def names_in(value: object) -> tuple[str, ...]:

@@ -48,10 +48,11 @@ _TYPES: Mapping[type, str] = {
     dict: "a mapping",
     type(None): "nothing",
 }
+STRING_HINT = "put the value in quotes"
 NUMBER_HINT = "write decimal digits, without quotes"
 _EXPECTED: Mapping[str, tuple[str, str]] = {
-    "string_type": ("a string", "put the value in quotes"),
-    "path_type": ("a string", "put the value in quotes"),
+    "string_type": ("a string", STRING_HINT),
+    "path_type": ("a string", STRING_HINT),
     "int_type": ("a whole number", NUMBER_HINT),
     "float_type": ("a number", NUMBER_HINT),
     "bool_type": ("true or false", SWITCH_HINT),

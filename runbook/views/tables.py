@@ -14,6 +14,7 @@ from itertools import zip_longest
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
+from runbook._util.stdio import VISIBLE
 from runbook.secrets import mask
 from runbook.views import table_html
 from runbook.views.marks import LITERAL, tone
@@ -92,7 +93,7 @@ class Table:
         ]
         widths = [max(map(len, column)) for column in columns]
         lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in zip(*columns, strict=True)]
-        return "\n".join([self.caption, *lines] if self.caption else lines)
+        return "\n".join([self.caption, *lines] if self.caption else lines).translate(VISIBLE)
 
 
 def _masked(cell: object) -> object:

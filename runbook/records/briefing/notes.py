@@ -20,5 +20,15 @@ def lines(record: ShownRecord) -> Iterator[Line]:
             warnings.append(origin + text.removeprefix("warning: "))
         elif record.verbose or level != NoteLevel.DETAIL:
             notes.append(origin + text)
-    yield from (Line(f"note: {text}") for text in notes)
-    yield from (Line(f"⚠ {text}", style="yellow") for text in warnings)
+    for text in notes:
+        yield from _hanging(f"note: {text}")
+    for text in warnings:
+        yield from _hanging(f"⚠ {text}", "yellow")
+
+
+def _hanging(text: str, style: str = "") -> Iterator[Line]:
+    """Indent the further lines of a text, so that none of them passes for a line of the briefing."""
+    first, _, rest = text.partition("\n")
+    yield Line(first, style=style)
+    if rest:
+        yield Line(rest, 1, style)

@@ -175,3 +175,7 @@ def test_names_are_not_broken(width: int) -> None:
         console.print(Table(frame))
     assert name in captured.get()
     assert name in folded(frame, width)
+
+
+def test_the_text_in_a_notebook_has_no_escape_codes() -> None:
+    assert "␛[2J" in repr(Table(pd.DataFrame({"output": ["\x1b[2J"]})))

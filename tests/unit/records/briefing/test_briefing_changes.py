@@ -174,3 +174,14 @@ def test_no_verdict_of_success_follows_a_failure():
 
 def test_an_entry_that_cannot_be_shown_leaves_the_outcome():
     assert "cannot be summed up" in briefing(gate() | {"cost": {"apps": 1}})[0]
+
+
+def test_a_huge_row_is_cut_unless_verbose():
+    huge = edit(1, "", "x" * 50_000 + "\n")
+    row, more = briefing(huge)[-2:]
+    assert (len(row.strip()), more.strip()) == (2000, "and 48,001 more characters of that line, which --verbose shows")
+    assert max(map(len, briefing(huge, verbose=True))) > 50_000
+
+
+def test_further_lines_of_a_note_are_indented():
+    assert briefing({"event": "note", "text": "one\nok: two"})[-2:] == ["note: one", "  ok: two"]
