@@ -6,7 +6,7 @@ masking    `mask`, `mask_data`: for everything read from a cluster, which also h
            `mask_message`: for the texts of a step, where they are recorded
 words      the names and looks of secrets, for all other modules
 literals   `spans`: where a text has secrets, for the export
-recognition  `holds_secret`, `may_hold_secret`: whether a value may stand in a parameter file
+recognition  `is_plain_secret`, `holds_secret`, `may_hold_secret`: whether a value may stand in a parameter file
 
 Each process (a rollout, the kernels of its notebooks) has a redactor of its own, which knows a secret only after the
 process has resolved the reference itself.

@@ -51,6 +51,11 @@ def mask_by_syntax(text: str) -> str:
     return known if masked == known else redact(masked)  # a mask and its neighbours may spell a known value
 
 
+def has_secret_syntax(text: str) -> bool:
+    """Return whether the structure of a text or a name in it marks a secret. Known values make no difference."""
+    return _by_patterns(text) != text
+
+
 def mask_data(data: Any) -> Any:
     """Return JSON-like data that was read from a cluster without its secrets. Mappings are returned as dicts.
 

@@ -1,19 +1,46 @@
-"""Decide whether a named value has a secret: a flag, a variable, or a key of a daemon's configuration."""
+"""Decide whether a named value has a secret: a flag, a variable, or a key of a daemon's configuration.
+
+is_plain_secret   a parameter file with the value is refused
+holds_secret      the value is masked, with a warning
+may_hold_secret   `adopt` does not write the value
+"""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from runbook.secrets import literals
-from runbook.secrets.words import is_path, is_secret_value
+from runbook.secrets.masking import has_secret_syntax
+from runbook.secrets.words import has_code, is_certain_secret, is_path, is_secret_value
 
 _OPAQUE = re.compile(
     r"""\{\s*\\?" | https?://[^\s/?]+/*[/?][^\s/,] | (?:key|licen[cs]e|auth|dsn)['"]?[=:]""", re.I | re.X
 )
 _OPTION = re.compile(r"""(?<!\S)(-[\w.-]+)=([^\s'"]+)""")
+_DOTTED_NAME = re.compile(r"\.(?=key|digest)", re.IGNORECASE)
 _DEEPEST = 100
+
+
+def is_plain_secret(name: str, value: object) -> bool:
+    """Return whether a value that `holds_secret` is one beyond doubt: by its name, or by its syntax.
+
+    This refuses files, so it must never find more than it does: the files of a release load with every later one.
+
+    >>> is_plain_secret("JAVA_OPTS", "-Ddb.password=tiger"), is_plain_secret("JAVA_OPTS", "-Dmetrics.key=marathon")
+    (True, False)
+    """
+    if isinstance(value, Mapping):
+        return any(is_plain_secret(*field) for field in value.items())
+    if isinstance(value, list):
+        return any(is_plain_secret(name, item) for item in value)
+    if value is None:
+        return False
+    text = str(value)
+    if is_certain_secret(name, text) or name.endswith("superDigest"):
+        return True
+    return has_secret_syntax(_DOTTED_NAME.sub("..", text))  # `api.key` is only a guess, unlike `api_key`
 
 
 def holds_secret(name: str, value: object) -> bool:
@@ -48,6 +75,34 @@ def may_hold_secret(name: str, value: object) -> bool:
     if isinstance(value, list):
         return any(may_hold_secret(name, item) for item in value)
     return holds_secret(name, value) or _OPAQUE.search(str(value)) is not None
+
+
+def telling_parts(name: str, value: object) -> Iterator[str]:
+    """Yield the texts by which the secrets in a value can be masked in any output.
+
+    A secret that is an ordinary word comes with the word before it. Alone, it would be masked in other senses.
+
+    >>> list(telling_parts("JAVA_OPTS", "-Xmx1g -Dmetrics.key=marathon -Ddb.pw=q8Zr3LmXw7"))
+    ['-Dmetrics.key=marathon', 'q8Zr3LmXw7']
+    """
+    if isinstance(value, Mapping):
+        for field in _fields(value):
+            yield from telling_parts(*field)
+    elif isinstance(value, list):
+        for item in value:
+            yield from telling_parts(name, item)
+    elif holds_secret(name, value):
+        text = str(value)
+        if data := _json_in(text):
+            yield text
+            yield from telling_parts(name, data)
+            return
+        spans = () if is_secret_value(name, text) else literals.spans(text, ())
+        for start, end in spans or [(0, len(text))]:
+            if has_code(text[start:end]):
+                yield text[start:end]
+            elif before := text[:start].rstrip():
+                yield text[before.rfind(" ") + 1 : end]
 
 
 def _fields(data: Mapping[str, object]) -> list[tuple[str, object]]:

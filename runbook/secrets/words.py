@@ -174,6 +174,11 @@ def is_setting(value: str) -> bool:
     return len(codes) <= 2 and all(re.fullmatch(r"[A-Za-z]{1,5}[0-9]{1,3}", code) for code in codes)
 
 
+def has_code(value: str) -> bool:
+    """Whether a value has a long run of letters and digits that is no word, unlike `marathon01` or `web-k8s`."""
+    return not all(_is_word(run.rstrip("0123456789")) for run in re.findall(r"[A-Za-z0-9]{8,}", value))
+
+
 def is_distinctive(value: str) -> bool:
     """Whether a value is unlikely to stand in another text by chance, unlike `postgres`, `my-shop` or `100000`."""
     if value.isdigit():

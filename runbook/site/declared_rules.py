@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from runbook.secrets.words import is_path
-from runbook.site.declared import DaemonRole
+from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.errors import type_mismatch
 from runbook.site.values import as_switch
 
@@ -98,11 +98,8 @@ def why_refused(role: DaemonRole, name: str, value: Any) -> Refusal | None:
     """Return why a parameter file may not declare a setting; None if it may."""
     if refusal := _wrong_name(role, name):
         return refusal
-    if _has_secret(role, name, value):
-        hint = "set it on the hosts by other means"
-        if role in _MESOS and name.islower():  # a variable is not read from a file
-            hint = "put it into a file on the hosts, and write file:///PATH"
-        return "the value is a secret, which a parameter file must not contain", hint
+    if _is_secret(role, name, value):
+        return "the value is a secret, which a parameter file must not contain", where_secrets_belong(role, name)
     if value is None:
         return None
     return _wrong_json(name, value) if role == "docker" else _wrong_text(role, name, value)
@@ -148,7 +145,24 @@ def _wrong_name(role: DaemonRole, name: str) -> Refusal | None:
     return None
 
 
-def _has_secret(role: DaemonRole, name: str, value: Any) -> bool:
+def where_secrets_belong(role: DaemonRole, name: str) -> str:
+    """Return the hint for a setting whose value is a secret."""
+    if role in _MESOS and name.islower():  # a variable is not read from a file
+        return "put it into a file on the hosts, and write file:///PATH"
+    section, _, field = DECLARED_IN[role][0].rpartition(".")
+    return f"set it on the hosts by other means, and list its name in {section}.allowed_{field}"
+
+
+def _is_secret(role: DaemonRole, name: str, value: Any) -> bool:
+    from runbook.secrets.recognition import is_plain_secret  # compiles patterns that most sites do not need
+
+    if role in _MESOS and str(value).startswith(("file://", "/")):
+        return False
+    return is_plain_secret(name, value) and looks_secret(role, name, value)
+
+
+def looks_secret(role: DaemonRole, name: str, value: Any) -> bool:
+    """Return whether the value of a setting has a secret, or resembles one."""
     from runbook.secrets.recognition import holds_secret  # compiles patterns that most sites do not need
 
     if role in _MESOS and isinstance(value, str):

@@ -19,6 +19,7 @@ from runbook.site.app_files import Declaration
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
 from runbook.site.effects import unknown_in_apps, without_effect
 from runbook.site.errors import did_you_mean, record_errors
+from runbook.site.guessed_secrets import guessed_secrets
 from runbook.site.limits import MOST_HOSTS
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
@@ -140,6 +141,8 @@ class Site(overrides.OverridableSite):
             site = site.model_copy(update=uploads)
             site._software = software
         site._file, site._apps = file, declared
+        for guess in guessed_secrets(site):
+            guess.register()
         return site
 
     def _completed_host(self, host: HostParameters, myid: int | None) -> HostParameters:
@@ -187,6 +190,11 @@ class Site(overrides.OverridableSite):
     def without_effect(self) -> list[Problem]:
         """Return a warning for each parameter of the file that has no effect with its other values."""
         return sorted([*without_effect(self, self._file), *unknown_in_apps(self._apps.declarations.values())])
+
+    def warnings(self) -> list[Problem]:
+        """Return `without_effect()`, and a warning for each value that is masked because it looks like a secret."""
+        guesses = [self._file.problem(*guess.warning) for guess in guessed_secrets(self)]
+        return sorted([*self.without_effect(), *guesses])
 
     # apps. `apps` has all of them, also those of `app_files`, by key: the id without its leading slash.
 
@@ -345,6 +353,8 @@ class Site(overrides.OverridableSite):
         data["apps"] = {key: masked_app(app) for key, app in data["apps"].items()}
         if self.mysql.definition:
             data["mysql"]["definition"] = masked_app(data["mysql"]["definition"])
+        for guess in guessed_secrets(self):
+            guess.mask_in(data)
         data["own"] = secrets.mask_data(data["own"])  # only the models of their chapters know what is secret there
         masked: dict[str, Any] = secrets.redact_data(data)
         return masked

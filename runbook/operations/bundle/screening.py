@@ -18,6 +18,7 @@ from runbook.operations.backup.software.harvest import entry_name
 from runbook.operations.backup.software.rebuilding import edited_files
 from runbook.operations.bundle.archive import Member
 from runbook.secrets import literals, words
+from runbook.secrets.recognition import holds_secret
 from runbook.steps.rpm_header import RpmHeader, header_in
 
 _HARMLESS = re.compile(r"/etc/mesos-(master|slave|agent)/(quorum|work_dir)")
@@ -75,16 +76,22 @@ def _parsed(content: bytes) -> object:
         return yaml.load(content, yaml.BaseLoader)
 
 
+def _is_named_secret(section: str, name: str, value: object) -> bool:
+    if section in ("flags", "settings"):
+        return holds_secret(name, value) and not words.is_path(str(value))
+    return section in ("env", "labels") and isinstance(value, str) and words.may_be_secret_pair(name, value)
+
+
 def _places(data: object, place: str = "", earlier: Sequence[str] | None = None) -> Iterator[str]:
     """Yield the place of each value that may be a secret. `earlier`: preceding list items.
 
     The rules are stricter than those of an export, whose files the operator reads before they leave the machine.
     """
     if isinstance(data, dict):
-        has_variables = place.rpartition(".")[2] in ("env", "labels")
+        section = place.rpartition(".")[2]
         for name, value in data.items():
             inner = f"{place}.{name}".removeprefix(".")
-            if has_variables and isinstance(value, str) and words.may_be_secret_pair(name, value):
+            if _is_named_secret(section, name, value):
                 yield inner
             else:
                 yield from _places(value, inner)

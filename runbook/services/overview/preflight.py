@@ -33,7 +33,7 @@ class Preflight:
     """The result of preflight, shown as tables.
 
     `site`: the name of the site. `problems`: the problems with files and secrets. `checks`: for each check, one finding
-    per host. `unused`: the warnings about parameters without effect.
+    per host. `unused`: the warnings about the parameters.
     """
 
     site: str
@@ -133,4 +133,4 @@ def run(site: Site, hosts: Hosts | None = None) -> Preflight:
             connected.close()
     roles = [role for role in ROLES if role != "marathon" or not is_installed]
     problems = (*site.missing_files(roles), *site.missing_secrets())
-    return Preflight(site.name, problems, checks, tuple(site.without_effect()))
+    return Preflight(site.name, problems, checks, tuple(site.warnings()))

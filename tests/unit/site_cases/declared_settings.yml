@@ -66,7 +66,7 @@ docker:
 #| declared_settings.yml:18: zookeeper.settings.forceSync: ZooKeeper ignores this value
 #|   hint: write yes or no
 #| declared_settings.yml:19: zookeeper.settings.ssl.keyStore.password: the value is a secret, which a parameter file must not contain
-#|   hint: set it on the hosts by other means
+#|   hint: set it on the hosts by other means, and list its name in zookeeper.allowed_settings
 #| declared_settings.yml:25: mesos.master.flags.--offer_timeout: a name does not begin with -
 #|   hint: write offer_timeout
 #| declared_settings.yml:26: mesos.master.flags.no-root_submissions: a switch is turned off by its value
@@ -92,9 +92,9 @@ docker:
 #| declared_settings.yml:34: mesos.slave.flags.resources: another parameter decides this setting
 #|   hint: remove it here, and use mesos.slave.cpus, mesos.slave.mem and mesos.slave.ports
 #| declared_settings.yml:37: marathon.flags.http_credentials: the value is a secret, which a parameter file must not contain
-#|   hint: set it on the hosts by other means
+#|   hint: set it on the hosts by other means, and list its name in marathon.allowed_flags
 #| declared_settings.yml:38: marathon.flags.http_endpoints: the value is a secret, which a parameter file must not contain
-#|   hint: set it on the hosts by other means
+#|   hint: set it on the hosts by other means, and list its name in marathon.allowed_flags
 #| declared_settings.yml:42: marathon.flags.disable_ha: Marathon does not start with these values of ha and disable_ha
 #|   hint: remove or change one of them
 #| declared_settings.yml:43: marathon.flags.disable_http: the runbook could no longer reach Marathon

@@ -1,0 +1,56 @@
+"""Values of `flags` and `settings` that look like secrets. A guess refuses no file: it masks the value, and warns."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from runbook.secrets import MASK, SHORTEST, register
+from runbook.site.declared import DECLARED_IN, DaemonRole
+from runbook.site.declared_rules import looks_secret, where_secrets_belong
+from runbook.site.schema import SiteParameters
+from runbook.site.source import Location, as_location
+
+
+@dataclass(frozen=True)
+class GuessedSecret:
+    """The setting `name` of a daemon, in the `flags` or `settings` at `section`."""
+
+    role: DaemonRole
+    section: Location
+    name: str
+    value: Any
+
+    @property
+    def warning(self) -> tuple[Location, str, str]:
+        """The place, the message and the hint."""
+        hint = f"if it is one, change it, and {where_secrets_belong(self.role, self.name)}"
+        return (*self.section, self.name), "looks like a secret, and is masked in output and records", hint
+
+    def register(self) -> None:
+        """Mask it in every output of this process. A bare word is left to the rules that go by the setting's name."""
+        from runbook.secrets.recognition import telling_parts  # compiles patterns that most sites do not need
+
+        for part in telling_parts(self.name, self.value):
+            if len(part) >= SHORTEST and part.isprintable():
+                register(part)
+
+    def mask_in(self, parameters: Any) -> None:
+        """Replace the value in the data of a site."""
+        for key in self.section:
+            parameters = parameters[key]
+        parameters[self.name] = MASK
+
+
+def guessed_secrets(site: SiteParameters) -> Iterator[GuessedSecret]:
+    """Yield each setting of the site and of its hosts that looks like a secret."""
+    for role, (of_site, of_host) in DECLARED_IN.items():
+        sections = {as_location(of_site): site.value(of_site)}
+        for position, host in enumerate(site.hosts):
+            sections["hosts", position, *as_location(of_host)] = operator.attrgetter(of_host)(host)
+        for section, settings in sections.items():
+            for name, value in settings.items():
+                if looks_secret(role, name, value):
+                    yield GuessedSecret(role, section, name, value)
