@@ -38,8 +38,11 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     from runbook.secrets import redact, redact_data
     from runbook.services.overview.status import ClusterStatus
     from runbook.site import Site
+    from runbook.site.rollout_secrets import register_secrets
 
-    result = ClusterStatus.ask(Site.load(site), explain=True)
+    loaded = Site.load(site)
+    register_secrets(loaded)
+    result = ClusterStatus.ask(loaded, explain=True)
     if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
         click.echo(json.dumps(redact_data(_as_data(result)), indent=2))
     else:

@@ -2,42 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
-from collections.abc import Iterator
 
 import nbformat
 from nbformat import NotebookNode
 from nbformat.v4.nbjson import BytesEncoder
 from nbformat.v4.rwbase import split_lines, strip_transient
 
-from runbook.errors import SecretError
-from runbook.secrets import SecretReference, redact_data, references
-from runbook.site import Site
-
-
-def register_secrets(site: Site) -> None:
-    """Resolve all secrets of the site, so that this process masks also those that it does not use."""
-    for reference in secret_references(site):
-        with contextlib.suppress(SecretError):  # no cell can resolve it either
-            reference.resolve()
-
-
-def secret_references(site: Site) -> Iterator[SecretReference]:
-    """Yield all references to secrets in the parameters."""
-    yield from references(site.model_dump())
-    for text in _texts(site.own):  # their models are not imported, so any text may be a reference
-        with contextlib.suppress(SecretError):
-            yield SecretReference(text).within(site.file.parent)
-
-
-def _texts(data: object) -> Iterator[str]:
-    if isinstance(data, str):
-        yield data
-    elif isinstance(data, dict | list):
-        for item in data.values() if isinstance(data, dict) else data:
-            yield from _texts(item)
+from runbook.secrets import redact_data
 
 
 def serialize(nb: NotebookNode) -> bytes:

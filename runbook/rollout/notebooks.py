@@ -22,9 +22,9 @@ from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.rollout import loaded, outline
 from runbook.rollout.kernels import engine
-from runbook.rollout.masking import secret_references
 from runbook.site import Role, Site
 from runbook.site.errors import did_you_mean
+from runbook.site.rollout_secrets import secret_references
 from runbook.site.values import shortened
 
 KERNEL = "python3"

@@ -18,14 +18,13 @@ from runbook.events import Note
 from runbook.remote.modes import Mode
 from runbook.rollout import anchors, loaded, notebooks, own_code
 from runbook.rollout.approvals.last_plan import terminal_name
-from runbook.rollout.masking import register_secrets
 from runbook.rollout.notebooks import Notebook
 from runbook.rollout.request import RolloutRequest
 from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.scope import Scope
 from runbook.rollout.supervision import Terms
 from runbook.site import Site
-from runbook.site.rollout_secrets import check_rollout_secrets
+from runbook.site.rollout_secrets import check_rollout_secrets, register_secrets
 
 
 @dataclass(frozen=True)

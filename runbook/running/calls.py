@@ -15,7 +15,6 @@ from runbook.remote.modes import Mode
 from runbook.rollout import outline
 from runbook.running.run import ChapterRun
 from runbook.secrets import redact
-from runbook.site import Site
 
 
 class SectionMethod:
@@ -63,18 +62,16 @@ def _run_section(run: ChapterRun, number: str, title: str, identity: str, method
         is_first = len(run.sections.started) == 1
         if is_first:
             run.facts.read_ahead()
-        result = _record_result(chapter.site, title, method) if chapter.is_operation else run.facts.call(method)
+        result = _record_result(title, method) if chapter.is_operation else run.facts.call(method)
         if chapter.mode is Mode.VERIFY and section.worst is Outcome.FAILED:
             run.diagnosis.report_causes()
         return view.returns(result)
 
 
-def _record_result(site: Site, title: str, method: Callable[[], Any]) -> Any:
+def _record_result(title: str, method: Callable[[], Any]) -> Any:
     """Run a section of an operation, and record what it returns, or the drift that it finds."""
-    from runbook.records import results  # these import pandas and nbformat, which some chapters do without
-    from runbook.rollout.masking import register_secrets
+    from runbook.records import results  # imports pandas, which some chapters do without
 
-    register_secrets(site)
     try:
         result = method()
     except DriftFound as drift:

@@ -15,14 +15,19 @@ from runbook.running.protocol import Runnable
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.site.own import sections_of
+from runbook.site.rollout_secrets import register_secrets
 
 
 def load_site(kind: type[Runnable], site_file: str | Path) -> Site:
-    """Return the site of a parameter file. Raises ParameterError if it lacks what this kind of chapter needs."""
+    """Return the site of a parameter file, and mask all its secrets from now on.
+
+    Raises ParameterError if it lacks what this kind of chapter needs.
+    """
     site = Site.load(from_notebook(site_file))
     if missing := site.lacking(kind.number, kind.needs):
         raise ParameterError(missing)
     site.check_secrets({kind.number})
+    register_secrets(site)
     for declared in sections_of(kind):
         declared.of(site)  # validates that section of `own`
     return site

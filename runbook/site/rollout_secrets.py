@@ -1,9 +1,12 @@
-"""The secrets that a rollout must be able to resolve before it begins."""
+"""The secrets that a rollout must be able to resolve before it begins, and those that it masks."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator
 
+from runbook.errors import SecretError
+from runbook.secrets import SecretReference, references
 from runbook.site.app_chapters import own_apps
 from runbook.site.site import Site
 
@@ -20,3 +23,26 @@ def check_rollout_secrets(site: Site, chapters: Iterable[str]) -> None:
     if numbers.intersection(own_apps(site).values()):
         numbers.add(_MARATHON)
     site.check_secrets(numbers)
+
+
+def register_secrets(site: Site) -> None:
+    """Resolve all secrets of the site, so that this process masks also those that it does not use."""
+    for reference in secret_references(site):
+        with contextlib.suppress(SecretError):  # no cell can resolve it either
+            reference.resolve()
+
+
+def secret_references(site: Site) -> Iterator[SecretReference]:
+    """Yield all references to secrets in the parameters."""
+    yield from references(site.model_dump())
+    for text in _texts(site.own):  # their models are not imported, so any text may be a reference
+        with contextlib.suppress(SecretError):
+            yield SecretReference(text).within(site.file.parent)
+
+
+def _texts(data: object) -> Iterator[str]:
+    if isinstance(data, str):
+        yield data
+    elif isinstance(data, dict | list):
+        for item in data.values() if isinstance(data, dict) else data:
+            yield from _texts(item)

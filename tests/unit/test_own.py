@@ -15,9 +15,9 @@ from runbook import own
 from runbook.cli import main
 from runbook.errors import GateRefused, ParameterError
 from runbook.remote.gates.approval import Approval
-from runbook.rollout.masking import register_secrets
 from runbook.secrets import redact
 from runbook.site import Site
+from runbook.site.rollout_secrets import register_secrets
 from tests.support.hosts.local import write_program
 from tests.support.hosts.loopback import Fleet
 from tests.support.needs import needs_root

@@ -10,6 +10,8 @@ from click.testing import CliRunner
 from runbook.chapter import Chapter
 from runbook.cli import main
 from runbook.errors import ParameterError
+from runbook.running.opening import load_site
+from runbook.secrets import redact
 from runbook.services.overview import preflight
 from runbook.site import Site
 from runbook.site.rollout_secrets import check_rollout_secrets
@@ -155,3 +157,14 @@ def test_preflight_reports_secrets_and_hosts(file: Path) -> None:
     assert set(ALL) <= {problem.field for problem in result.problems}
     assert list(result.frame.index) == ["a", "b", "c"]
     assert f"{file}:18" in result.tables[1].frame["check"].to_list()
+
+
+def test_a_chapter_masks_the_secrets_of_other_chapters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OF_MYSQL", "plum-kettle-93")
+    monkeypatch.delenv("RUNBOOK_MYSQL_ROOT_PASSWORD", raising=False)  # one that is missing is no obstacle
+    file = tmp_path / "other.yml"
+    file.write_text(
+        "name: a\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]\nmysql: {password: 'env:OF_MYSQL'}"
+    )
+    load_site(type("Other", (), {"number": "20", "needs": ()}), file)
+    assert redact("./shop plum-kettle-93") == "./shop ***"
