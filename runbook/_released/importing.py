@@ -112,6 +112,9 @@ class _Member:
         if instance is None:
             return resolve(self._adapter) if self._adapter else getattr(owner, self._successor, self)
         warn(self._old, self._successor)
-        if self._adapter:
-            return resolve(self._adapter).__get__(instance, owner)
-        return getattr(instance, self._successor)
+        if not self._adapter:
+            return getattr(instance, self._successor)
+        adapter = resolve(self._adapter)
+        if hasattr(adapter, "__get__"):
+            return adapter.__get__(instance, owner)
+        return adapter

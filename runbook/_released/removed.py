@@ -14,10 +14,7 @@ REMOVED: dict[str, tuple[str, str]] = {
         "DIAGNOSE QUESTION EnsembleNumbers MemberNumbers after_reboot judge",
         _DAILY_CHECK,
     ),
-    "runbook.records.results": ("lines", "runbook.records.briefing.operations.lines"),
     "runbook.remote.readings": ("Readings ScriptReading readings", "runbook.facts.cache.cache"),
-    "runbook.rollout.approvals.reviewed_plan": ("gate_lines", "runbook.records.briefing.gates.lines"),
-    "runbook.rollout.progress": ("brief_line_of operation_line_of", "runbook.rollout.progress.lines.BriefLines"),
     "runbook.services.registry.diagnose": (
         "container_findings trust_findings",
         "runbook.chapters.RegistryChapter.find_causes",

@@ -173,6 +173,7 @@ def test_current_notebooks_load_no_adapter() -> None:
         "importing",
         "lookup",
         "removed",
+        "calls",
         "chapter",
         "locks",
         "records",
