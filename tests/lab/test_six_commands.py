@@ -44,4 +44,7 @@ def test_the_page_ends_with_a_proved_backup_timers_and_an_alarm(operate: Operate
         secrets = "/home/alice/cluster/parameters/mine.secrets"
         assert machine.run(f"find {secrets} -perm /077") == ""
         search = f"grep -rlFf {secrets}/RUNBOOK_MYSQL_ROOT_PASSWORD /home/alice"
-        assert machine.run(f"journalctl >/home/alice/journal; {search}") == f"{secrets}/RUNBOOK_MYSQL_ROOT_PASSWORD\n"
+        files = machine.run(f"journalctl >/home/alice/journal; {search}").split()
+        assert set(files) - {f"{secrets}/RUNBOOK_MYSQL_INITIAL_ROOT_PASSWORD"} == {
+            f"{secrets}/RUNBOOK_MYSQL_ROOT_PASSWORD"
+        }

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.findings import Finding, Severity
+from runbook.operations.adopt.mysql import INITIAL, AdoptedMySql, risks
 from runbook.operations.adopt.mysql import MYSQL as MYSQL
-from runbook.operations.adopt.mysql import AdoptedMySql, risks
 from runbook.operations.adopt.mysql import has_mysql_data as has_mysql_data
 from runbook.operations.adopt.mysql import mysql_id as mysql_id
 from runbook.secrets import SHORTEST, Place, mask_data, names_of_secrets
@@ -65,6 +65,7 @@ def adopted(running: Sequence[App], slaves: Mapping[str, str]) -> AdoptedApps:
     """
     result = AdoptedApps(improvements={"mysql_password_files": False, "mysql_health_check": False})
     variables = {"RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD"}
+    variables |= {initial.removeprefix("env:") for initial in INITIAL.values()}
     database = mysql_id(running)
     known = {text for app in running for place, text in _secrets(definition_of(app)) if place[0] == "env"}
     for app in running:

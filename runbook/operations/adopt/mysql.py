@@ -39,6 +39,9 @@ from runbook.steps.images import repository
 
 MYSQL = "mysql"
 """The default id of the app that the section `mysql` describes."""
+INITIAL = {ROOT_PASSWORD: "env:RUNBOOK_MYSQL_INITIAL_ROOT_PASSWORD", PASSWORD: "env:RUNBOOK_MYSQL_INITIAL_PASSWORD"}
+"""The references of the passwords in an inherited app. The image reads them only at its first start, so the logins
+have their own: the password that works today must not be sent to Marathon, whose API shows it."""
 _DEFAULTS = MySqlParameters()
 
 
@@ -91,6 +94,7 @@ class AdoptedMySql:
             if section["host"] and rule[2:] == hosts_of(app) == [tied_to({"constraints": [rule]})]:
                 rule[2] = f"{PREFIX}host"
         secrets = _take_passwords(definition, section)
+        shown = {name: section[parameter] for name, parameter in PASSWORDS.items() if section.get(parameter) in secrets}
         improvements = {
             "mysql_password_files": _take_password_files(definition, section["app"]),
             "mysql_health_check": _take_health_check(definition, section["container_port"]),
@@ -100,6 +104,9 @@ class AdoptedMySql:
             definition["cmd"] = TEMPLATE["cmd"]
         if not _is_template(definition):
             section["definition"] = definition
+            for variable, login in shown.items():
+                definition["env"][variable] = {"secret": INITIAL[variable]}
+                secrets[INITIAL[variable]] = secrets[login]
         return cls(section, improvements, secrets)
 
 

@@ -27,6 +27,7 @@ KEY = "backup.key"
 """The name of the backups' key in the private directory."""
 KEEP = {"within": "7d", "daily": 7, "weekly": 4, "monthly": 12}
 """Without `within`, a backup by hand after an accident would displace that day's backup from before it."""
+_MYSQL_LOGINS: dict[Place, str] = {("mysql", "password"): PASSWORD, ("mysql", "root_password"): ROOT_PASSWORD}
 
 
 @dataclass
@@ -99,7 +100,10 @@ class NightlyOptions:
             if os.path.lexists(path):
                 stored = SecretReference(f"file:{path}").resolve().reveal()
             try:
-                value = draft.secrets.get(reference) or _on_host(site, place) or _provided(reference) or stored
+                shown = draft.secrets.get(reference) or _on_host(site, place)
+                if shown and stored and place in _MYSQL_LOGINS:
+                    shown = stored  # `ALTER USER` leaves the cluster's copy behind, and this one may be corrected
+                value = shown or _provided(reference) or stored
                 if not value and self.ask:
                     value = self.ask(name)
                 if not value:
@@ -150,11 +154,10 @@ def _references(data: Section, site: Site) -> Iterator[tuple[Place, SecretRefere
 
 def _on_host(site: Site, place: Place) -> str:
     """Return a password of MySQL from the file that chapter 6 has written, or an empty text. Raises RunbookError."""
-    names: dict[Place, str] = {("mysql", "password"): PASSWORD, ("mysql", "root_password"): ROOT_PASSWORD}
-    if place not in names or not site.improvements.mysql_password_files:
+    if place not in _MYSQL_LOGINS or not site.improvements.mysql_password_files:
         return ""
     with Hosts.of(site, mode=Mode.VERIFY) as hosts:
-        text = text_of(hosts.reading(data_host(site).name), f"{secrets_directory(site)}/{names[place]}")
+        text = text_of(hosts.reading(data_host(site).name), f"{secrets_directory(site)}/{_MYSQL_LOGINS[place]}")
     return (text or "").rstrip("\n")
 
 

@@ -105,7 +105,8 @@ def _note_secrets(draft: Draft) -> None:
         (section, name): draft.data.get(section, {}).get(name)
         for section, name in (("mysql", "password"), ("mysql", "root_password"), ("registry", "password"))
     }
-    references |= dict(located_references(draft.data.get("apps", {}), ("apps",)))
+    for section in ("apps", "mysql"):
+        references |= dict(located_references(draft.data.get(section, {}), (section,)))
     for place, text in references.items():
         if text:
             variable = text.partition(":")[2]

@@ -30,6 +30,7 @@ class Workstation:
             "RUNBOOK_MYSQL_PASSWORD": files.mysql_password.read_text().strip(),
             "RUNBOOK_MYSQL_ROOT_PASSWORD": files.mysql_root_password.read_text().strip(),
         }
+        passwords |= {name.replace("MYSQL", "MYSQL_INITIAL"): value for name, value in passwords.items()}
         workstation = cls(directory, os.environ | passwords)
         access = "--ssh-config", "none", "--key", files.user_key, "--known-hosts", files.known_hosts
         workstation.run("adopt", lab.node(node).address, *access, "--to", "shop.yml", statuses=(status,))

@@ -17,6 +17,8 @@ from runbook.facts.system import SystemName, Uname
 from runbook.operations.adopt import adoption
 from runbook.operations.backup.apps.part import ENTRY
 from runbook.secrets import reveal
+from runbook.services.marathon.definitions import body_of, differences
+from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
 from runbook.store import Recipients, Store
 from runbook.workspace import private
@@ -109,6 +111,21 @@ def test_adopting_again_keeps_the_key_and_overwrites_nothing(cluster: Cluster) -
     cluster.apps[0]["env"] = {"DB_PASSWORD": "changed-meanwhile"}
     assert "differs from the current apps.hello.env.DB_PASSWORD" in adopt(ALL).output
     assert written() == before
+
+
+def test_a_corrected_login_leaves_the_app_alone_and_survives_adopting_again(cluster: Cluster) -> None:
+    running = cluster.apps[-1]
+    running["env"] = {"MYSQL_ROOT_PASSWORD": "password-of-2016"}
+    adopt("--copy-secrets")
+    (SECRETS / "RUNBOOK_MYSQL_ROOT_PASSWORD").write_text("password-of-today\n")
+    before = written()
+    Path("mine.yml").unlink()
+    adopt("--copy-secrets")
+    assert written() == before
+    site = Site.load("mine.yml")
+    assert reveal(site.mysql.root_password) == "password-of-today"
+    assert not differences(mysql_app(site), running)
+    assert body_of(mysql_app(site))["env"] == running["env"]
 
 
 @pytest.mark.parametrize(
