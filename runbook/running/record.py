@@ -66,12 +66,12 @@ class ChapterRecord:
         if note := self._workspace.missing_before(self._chapter.number, self._chapter.mode):
             self._recording.note(note)
 
-    def note_parameters_without_effect(self) -> None:
-        """Warn of each parameter that has no effect: its edit would otherwise pass as `ok`."""
+    def note_parameter_warnings(self) -> None:
+        """Warn of each parameter that looks like a secret, or has no effect: its edit would otherwise pass as `ok`."""
         site = self._chapter.site
         notes = [
             events.Note.warning(f"{problem.place}: {problem.field}: {problem.message}; {problem.hint}")
-            for problem in site.without_effect()
+            for problem in site.warnings()
         ]
         if not self._chapter.is_operation:
             notes += map(events.Note, partly_without_effect(site, site.source))
