@@ -26,7 +26,7 @@ class GuessedSecret:
     @property
     def warning(self) -> tuple[Location, str, str]:
         """The place, the message and the hint."""
-        hint = f"if it is one, change it, and {where_secrets_belong(self.role, self.name)}"
+        hint = f"if it is one, change it; then {where_secrets_belong(self.role, self.name)}"
         return (*self.section, self.name), "looks like a secret, and is masked in output and records", hint
 
     def register(self) -> None:
