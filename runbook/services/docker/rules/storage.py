@@ -1,12 +1,13 @@
 """Whether a running Docker has room for containers, and starts them. Full file systems belong to the host's rules.
 
-Source: Docker 1.11.2, 'Docker and the Device Mapper storage driver'.
+Sources: Docker 1.11.2, 'Docker and the Device Mapper storage driver'; `poolHasFreeSpace` in its
+daemon/graphdriver/devmapper/deviceset.go.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 
 from runbook._util.wording import plural
@@ -26,6 +27,8 @@ MANY = 50
 """Exited containers of Mesos are reported if a host has at least this many."""
 RECENT = 900
 """Seconds for which a failed start of a container counts, unless another container has started since."""
+_RESERVED = 0.1
+"""The default of dm.min_free_space. Docker reports the value in force only from 1.12 on."""
 _PREFIXES = " kMGTP"
 
 LOOP_FILES = KnownCause(
@@ -55,14 +58,26 @@ def pool(cluster: ClusterReading, host: HostFacts) -> Iterator[Finding]:
     report = host.value(DockerInfo())
     if report is None:
         return
-    available, least = (
-        report.values.get("Data Space Available"),
-        report.values.get("Thin Pool Minimum Free Space", "0 B"),
-    )
-    if available and _bytes(available) <= _bytes(least):
-        yield POOL_FULL.finding(host.name, f"the pool has {available} left, and Docker keeps {least} free")
+    if shortages := list(_shortages(report.values)):
+        yield POOL_FULL.finding(host.name, "; ".join(shortages))
     if "Data loop file" in report.values:
         yield LOOP_FILES.finding(host.name, "devicemapper with a data loop file")
+
+
+def _shortages(values: Mapping[str, str]) -> Iterator[str]:
+    """Describe each kind of space of which the pool has too little. Docker reserves the same share of both.
+
+    `Space Available` is not what Docker compares: it is capped by the free space of a loop file's disk.
+    """
+    if not _bytes(values.get("Data Space Total", "0 B")):  # another driver, or Docker could not read the pool
+        return
+    reserved = _RESERVED
+    if minimum := values.get("Thin Pool Minimum Free Space"):
+        reserved = _bytes(minimum) / _bytes(values["Data Space Total"])
+    for kind in ("Data", "Metadata"):
+        used, total = values[f"{kind} Space Used"], values[f"{kind} Space Total"]
+        if _bytes(total) - _bytes(used) <= reserved * _bytes(total):
+            yield f"{used} of the pool's {total} for {kind.lower()} are used, and Docker keeps {reserved:.0%} free"
 
 
 @host_rule(Area.DOCKER, "exited containers", EXITED)

@@ -138,13 +138,27 @@ def test_invalid_settings_of_a_running_daemon_are_a_risk(text: str, version: str
 # storage
 
 
+def pool(data: str, metadata: str = "10 MB", minimum: str = "") -> dict[str, str]:
+    """Return the report of a default pool, whose loop file is on a disk with 9 GB free. Docker 1.11 has no minimum."""
+    report = {"Data Space Used": data, "Data Space Total": "107.4 GB", "Data Space Available": "9 GB"}
+    report |= {"Metadata Space Used": metadata, "Metadata Space Total": "2.147 GB"}
+    if minimum:
+        report["Thin Pool Minimum Free Space"] = minimum
+    return report
+
+
 @pytest.mark.parametrize(
     ("reports", "causes"),
     [
         ({}, []),
-        ({"Data loop file": "/data", "Data Space Available": "90.1 GB"}, ["docker.loop-files"]),
-        ({"Data Space Available": "812 MB", "Thin Pool Minimum Free Space": "10.74GB"}, ["docker.thin-pool-full"]),
-        ({"Data Space Available": "0 B"}, ["docker.thin-pool-full"]),
+        ({"Data loop file": "/data", **pool("2 GB", minimum="10.74 GB")}, ["docker.loop-files"]),
+        (pool("104 GB", minimum="10.74GB"), ["docker.thin-pool-full"]),
+        (pool("104 GB"), ["docker.thin-pool-full"]),
+        (pool("96 GB"), []),
+        (pool("50 GB", metadata="2.1 GB", minimum="10.74 GB"), ["docker.thin-pool-full"]),
+        (pool("104 GB", metadata="2.1 GB", minimum="1.074 GB"), []),
+        (pool("107.4 GB", minimum="0 B"), ["docker.thin-pool-full"]),
+        (pool("0 B", minimum="0 B") | {"Data Space Total": "0 B"}, []),
     ],
 )
 def test_the_pool_is_judged_by_the_report(reports: dict[str, str], causes: list[str]) -> None:
