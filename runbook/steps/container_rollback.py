@@ -7,6 +7,7 @@ from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.ssh.shell import quote
 
 # The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
+# `rm -f` of Docker 1.11 reports a busy device although it has removed the container (daemon/delete.go).
 _RETURN = """\
 set -e
 id={id}
@@ -14,7 +15,7 @@ called=$(docker inspect --type container -f '{{{{.Name}}}}' "$id")
 made=$(docker inspect --type container -f '{{{{.Id}}}}' {name} 2>/dev/null) || made=$id
 if [ "$made" != "$id" ]; then
   docker stop "$made" >/dev/null || :
-  docker rm -f "$made" >/dev/null
+  docker rm -f "$made" >/dev/null || if docker inspect --type container "$made" >/dev/null 2>&1; then exit 1; fi
 fi
 [ "$called" = /{former_name} ] || docker rename "$id" {former_name}
 docker update --restart {policy} "$id" >/dev/null

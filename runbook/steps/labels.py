@@ -56,6 +56,9 @@ class ContainerDirectory(FactStateStep):
             return {}
         types = {self.path: ABSENT}
         types |= {path: label.split(":")[2] if ":" in label else label for path, label in labels.items()}
+        others = ", ".join(sorted(set(types.values()) - TYPES))
+        if others and self.path in labels and host.as_found.accepts(self.label, others):
+            return {}  # its container works, as it does while SELinux is permissive
         return {path: (kind, kind if kind in TYPES else TYPE) for path, kind in types.items()}
 
     def summary(self, differences: Differences) -> str:

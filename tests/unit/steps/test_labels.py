@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from runbook.facts.as_found import AsFound, FirstReading
 from runbook.facts.docker import SETTINGS
 from runbook.facts.files import DirectoryLabels
 from runbook.steps.labels import ContainerDirectory
@@ -76,3 +77,19 @@ def test_the_later_name_of_the_type_is_accepted(host: LocalHost, tmp_path: Path)
     (tmp_path / "data").mkdir()
     (tmp_path / "labels" / "data").write_text("system_u:object_r:container_file_t:s0:c1,c2\n")
     assert host.plan(ContainerDirectory(str(tmp_path / "data"))) is None
+
+
+@pytest.mark.usefixtures("selinux_docker")
+def test_an_adopted_directory_keeps_its_labels_until_they_change() -> None:
+    def differs(as_found: AsFound, **kinds: str) -> bool:
+        labels = {f"/{name}": f"system_u:object_r:{kind}:s0" for name, kind in kinds.items()}
+        facts = ModelHost(given={DirectoryLabels: labels}).facts()
+        facts.as_found = as_found
+        return bool(ContainerDirectory("/data").compare_on(facts, frozenset()))
+
+    adoption = FirstReading()
+    assert differs(adoption), "a missing directory is created"
+    assert not differs(adoption, data="usr_t")
+    assert adoption.entries == {"SELinux label of /data": "usr_t"}
+    assert not differs(AsFound(adoption.entries), data="usr_t")
+    assert differs(AsFound(adoption.entries), data="var_t")
