@@ -20,6 +20,15 @@ TOO_LITTLE_MEMORY = KnownCause(
     source=_SERVER,
     pattern=re.compile(r"(?i)cannot allocate memory|out of memory|mmap\(.*failed|fatal signal 9"),
 )
+DATA_IN_USE = KnownCause(
+    "mysql.data-in-use",
+    "another server runs on the data directory",
+    hint="find it with docker ps on the host, and end the one that Marathon does not list with docker stop -t 300; "
+    "it may still serve clients. Remove no file to get around the lock",
+    on_host="docker ps --no-trunc",
+    source=_SERVER,
+    pattern=re.compile(r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control"),
+)
 
 KNOWN: tuple[KnownCause, ...] = (
     KnownCause(
@@ -32,17 +41,7 @@ KNOWN: tuple[KnownCause, ...] = (
             r"(?i)password option is not specified|specify one of M\w+_ROOT_PASSWORD|M\w+_ROOT_PASSWORD (?:is )?not set"
         ),
     ),
-    KnownCause(
-        "mysql.data-in-use",
-        "another server runs on the data directory",
-        hint="find it with docker ps on the host, and end the one that Marathon does not list with docker stop -t 300; "
-        "it may still serve clients. Remove no file to get around the lock",
-        on_host="docker ps --no-trunc",
-        source=_SERVER,
-        pattern=re.compile(
-            r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control"
-        ),
-    ),
+    DATA_IN_USE,
     KnownCause(
         "mysql.cannot-write",
         "the disk of the data directory is full",

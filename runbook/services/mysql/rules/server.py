@@ -23,7 +23,7 @@ from runbook.services.marathon.definitions import app_id
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.host import MySqlContainer
-from runbook.services.mysql.rules.messages import KNOWN, LOG, TOO_LITTLE_MEMORY
+from runbook.services.mysql.rules.messages import DATA_IN_USE, KNOWN, LOG, TOO_LITTLE_MEMORY
 from runbook.services.mysql.steps import DATA, data_host
 from runbook.site import Site
 
@@ -35,6 +35,8 @@ SKEW = 60
 """The maximum assumed clock skew between the host and Marathon, in seconds."""
 _STARTUP = 180
 """Seconds after which a server has outlived what ended the one before it. InnoDB waits 100 s for a locked file."""
+_OF_ONE_ATTEMPT = 3
+"""The most lines that a server logs for each attempt to lock a file."""
 _ENDED_READ = 30
 """The most ended containers that are inspected, the newest first."""
 
@@ -111,11 +113,15 @@ def ended(cluster: ClusterReading) -> Iterator[Finding]:
     since = datetime.fromisoformat(app.changed_at or app.version).timestamp() - SKEW
     own = [item for item in containers(cluster) if datetime.fromisoformat(item.started).timestamp() > since]
     last = next((container for container in own if not container.running), None)
-    if last is None or _has_outlasted(cluster, own[0]):
+    if not own or _has_outlasted(cluster, own[0]):
         return
     host = cluster.host(data_host(cluster.site).name)
-    log = host.value(ContainerLog(last.id, LINES))
+    log = host.value(ContainerLog((last or own[0]).id, LINES))
     lines = [mask(line)[:400] for line in log.lines] if log else []
+    if last is None:  # no server has ended yet, but the first may be waiting for a locked file
+        for known, line in logged(lines[-_OF_ONE_ATTEMPT:], [DATA_IN_USE]):
+            yield finding(cluster.site, known, f"{line} (container {own[0].short})")
+        return
     for cause in of_log(cluster.site, last, lines):
         if cause.id in (KILLED.id, ENDED.id) and last is not own[0]:  # a mere restart has a successor that runs
             continue

@@ -179,6 +179,12 @@ def test_container_from_before_a_change_of_the_app_is_ignored(changed: str, coun
     assert len(found(server.ended, host, is_healthy=False, changed=changed)) == count
 
 
+@pytest.mark.parametrize(("line", "causes"), [("Unable to lock ./ibdata1", ["mysql.data-in-use"]), ("starting", [])])
+def test_a_first_server_that_waits_for_its_files(line: str, causes: list[str]) -> None:
+    host = data_host(container("new", "2099-01-01T00:00:00Z"), log=line)
+    assert [finding.id for finding in found(server.ended, host, is_healthy=False)] == causes
+
+
 def test_an_earlier_kill_is_no_problem_of_a_new_task() -> None:
     killed, new = container("old", Running=False, ExitCode=137), container("new", "2016-08-03T07:33:00Z")
     (finding,) = found(server.ended, data_host(killed), is_healthy=False)
