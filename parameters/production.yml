@@ -14,10 +14,11 @@ ssh:
   port: 22
   key: ~/.ssh/id_ed25519 # default: the keys of the SSH agent and ~/.ssh. Relative paths begin in the directory of this file
   passphrase: null # a reference to the passphrase of key files, for instance env:RUNBOOK_KEY; not needed for keys in the SSH agent
+  password: null # a reference to the password of the login, for instance env:RUNBOOK_SSH_PASSWORD; null: only keys are offered
   known_hosts: ~/.ssh/known_hosts # a host whose key is not listed is refused
   become: none # none | sudo
   become_password: null # a reference to the password for sudo, for instance env:RUNBOOK_SUDO; null: sudo asks for none
-  gateway: null # an SSH host through which hosts are reached: {address: …, user: …, port: 22, key: …}
+  gateway: null # an SSH host through which hosts are reached: {address: …, user: …, port: 22, key: …, password: …}
   tunnel: auto # reach services through SSH: auto (where the login passes a gateway or a proxy) | always | never
   relay: false # true: upload an image or package once; hosts pass it on over SSH, with a temporary key in authorized_keys
 

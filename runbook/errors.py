@@ -172,7 +172,11 @@ class HostKeyRevoked(HostUnreachable):
 
 
 class AuthenticationRefused(HostUnreachable):
-    """A host or its gateway refused the user or the key."""
+    """A host or its gateway refused the user, the key or the password."""
+
+
+class LoginTimeout(HostUnreachable):
+    """A host or its gateway finished the key exchange, but neither accepted nor refused the login in time."""
 
 
 class LoginShellFailed(HostUnreachable):

@@ -22,6 +22,7 @@ from runbook._util.stdio import VISIBLE, robust_output
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
+from runbook.remote.ssh import passwords
 from runbook.rollout.startup import skip_iri_grammar
 
 COMMANDS: Mapping[str, str] = {
@@ -110,7 +111,7 @@ class Commands(click.Group):
     def main(self, *args: Any, **kwargs: Any) -> Any:
         skip_iri_grammar()
         atexit.register(skip_final_collection)
-        with robust_output():
+        with robust_output(), passwords.one_command():
             return super().main(*args, **kwargs)
 
     def invoke(self, ctx: click.Context) -> Any:

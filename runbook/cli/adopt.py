@@ -5,20 +5,27 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
+from runbook import settings
 from runbook._util.wording import first
 from runbook.cli.common import FILE, json_option, print_json, print_lines, print_table, ssh_config_option
 from runbook.cli.path_types import STORE
-from runbook.errors import RunbookError
+from runbook.errors import COMMAND_LINE, ParameterError, RunbookError, SecretError
 from runbook.views.lines import Line, paragraphs
 
 if TYPE_CHECKING:
     from runbook.operations.adopt.adoption import Adoption
+
+_VARIABLE = "RUNBOOK_SSH_PASSWORD"
+_TYPED = f"env:{_VARIABLE}"
+"""The reference to a password that was typed."""
 
 
 @click.command()
@@ -27,6 +34,10 @@ if TYPE_CHECKING:
 @click.option("--user", default="root", show_default=True, help="User for SSH; any user but root needs sudo.")
 @click.option("--port", type=click.IntRange(1, 65535), default=22, show_default=True, help="Port of the SSH servers.")
 @click.option("--key", type=FILE, help="Private key.  [default: the keys of the SSH agent and ~/.ssh]")
+@click.option("--password", metavar="REFERENCE", help=f"Where the password of the login is, such as {_TYPED}.")
+@click.option(
+    "--ask-password", is_flag=True, help=f"Ask for that password on the terminal. The file refers to {_TYPED}."
+)
 @click.option("--known-hosts", type=FILE, help="File with the hosts' keys.  [default: ~/.ssh/known_hosts]")
 @click.option(
     "--become-password", metavar="REFERENCE", help="Where the password for sudo is, such as env:RUNBOOK_SUDO."
@@ -69,6 +80,8 @@ def adopt(
     backups: Path | None = None,
     notify: str | None = None,
     verbose: bool = False,
+    password: str | None = None,
+    ask_password: bool = False,
 ) -> None:
     """Write the parameter file of an existing cluster.
 
@@ -90,7 +103,15 @@ def adopt(
     if not (os.path.isdir(output.parent) and os.access(output.parent, os.W_OK | os.X_OK)):
         message = f"{output}: cannot be written: {output.parent} is not a directory in which you can write"
         raise RunbookError(message, "change to your working directory, or choose another --to")
-    access, addresses = Access(user, port, key, known_hosts, become_password, ca=ca and ca.absolute()), list(hosts)
+    if ask_password:
+        if password is not None:
+            raise ParameterError.of(COMMAND_LINE, "--ask-password", "cannot be used with --password", "omit one")
+        ctx.with_resource(_typed_password())
+        password = _TYPED
+    password = _resolvable("--password", password)
+    become_password = _resolvable("--become-password", become_password)
+    access = Access(user, port, key, known_hosts, become_password, password=password, ca=ca and ca.absolute())
+    addresses = list(hosts)
     if ssh_config is not None:
         left_out = {name for name in ("user", "port") if ctx.get_parameter_source(name) is ParameterSource.DEFAULT}
         access, addresses = access.configured(ssh_config, hosts, left_out)
@@ -101,14 +122,42 @@ def adopt(
         command = f"runbook init . --timers {shlex.quote(str(output))} --install"
         if notify:
             command += " --test-alarm"
+    ending = _ending(adoption, output, command)
+    if ask_password and adoption.site.ssh.password == _TYPED:
+        setting = f"read -rs {_VARIABLE}; export {_VARIABLE}"
+        ending.insert(-1, Line(f"The password was not stored. Enter it for the next commands: {setting}", literal=True))
     if as_json:
         print_json(redact_data({**adoption.as_data(), "next": command}))
     elif verbose:
         print_table(adoption.services.table)
-        print_lines(paragraphs(details(adoption.findings), _ending(adoption, output, command)))
+        print_lines(paragraphs(details(adoption.findings), ending))
     else:
-        print_lines(summary(adoption.services, adoption.findings, _ending(adoption, output, command)))
+        print_lines(summary(adoption.services, adoption.findings, ending))
     ctx.exit(1 if not adoption.complete else 0 if adoption.expressed else 3)
+
+
+@contextmanager
+def _typed_password() -> Iterator[None]:
+    """Ask for the password, and let `_TYPED` refer to it during the `with` block. Raises ParameterError."""
+    if not sys.stdin.isatty():
+        hint = f"set a variable or write a file, and name it: --password {_TYPED}"
+        raise ParameterError.of(COMMAND_LINE, "--ask-password", "standard input is not a terminal", hint)
+    with settings.override(_VARIABLE, click.prompt("SSH password (hidden)", hide_input=True, err=True)):
+        yield
+
+
+def _resolvable(option: str, text: str | None) -> str | None:
+    """Return the reference of an option with an absolute path. Raises ParameterError if it leads to no secret."""
+    from runbook.secrets import SecretReference
+
+    if text is None:
+        return None
+    try:
+        reference = SecretReference(text).within(Path.cwd())
+        reference.resolve()
+    except SecretError as error:
+        raise ParameterError.of(COMMAND_LINE, option, error.message, error.hint or "") from None
+    return str(reference)
 
 
 def _missing_schema(output: Path) -> dict[Path, str]:

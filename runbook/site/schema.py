@@ -52,6 +52,7 @@ from runbook.site.values import (
     LocalPath,
     LoginUser,
     Megabytes,
+    Notification,
     Package,
     Period,
     Port,
@@ -181,6 +182,7 @@ class GatewayParameters(Parameters):
     user: LoginUser = "root"  # login name
     port: Port = 22  # of its SSH server
     key: LocalPath | None = None  # private key; null: the keys of the SSH agent and ~/.ssh
+    password: SecretReference | None = None  # of its login; it never gets `ssh.password`. null: only keys are offered
 
 
 class SshParameters(Parameters):
@@ -193,6 +195,7 @@ class SshParameters(Parameters):
     port: Port = 22  # of the SSH server
     key: LocalPath | None = None  # private key; null: the keys of the SSH agent and ~/.ssh
     passphrase: SecretReference | None = None  # opens key files; null: they have none, or the SSH agent holds them
+    password: SecretReference | None = None  # of the login; null: only keys are offered
     # the trusted host keys. A host whose key is not listed is refused.
     known_hosts: LocalPath = Field(default_factory=lambda: Path.home() / ".ssh" / "known_hosts")
     become: Literal["none", "sudo"] = "none"  # sudo: run commands as root by sudo, for a `user` other than root
@@ -654,7 +657,7 @@ class SiteParameters(Parameters):
     # how many persons must approve a gate; in the file, one number stands for all gates
     approvers: Annotated[dict[GateName, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
     allowed_signers: LocalPath | None = None  # the keys of the second approvers, in the format of ssh-keygen
-    notify: str | None = None  # a command that is run when a record closes
+    notify: Notification | None = None  # a command that is run when a record closes, or mailto:ADDRESS
     # the resource of the fleet's workers that reach this site (`runbook fleet worker --reaches`); null: none
     worker: Slug | None = None
     # the gates of your own chapters and operations, so that `approvals` and `approvers` may name them

@@ -34,6 +34,7 @@ LARGEST = 16 << 20
 """Maximum size of a file in bytes."""
 DEEPEST = 16
 """Maximum nesting of Include (READCONF_MAX_DEPTH)."""
+_UNITS = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
 EXEC_TIMEOUT = 30.0
 """Seconds that the command of a `Match exec` may take."""
 
@@ -329,6 +330,14 @@ def shell() -> str:
     return os.environ.get("SHELL") or "/bin/sh"
 
 
+def seconds_of(text: str) -> int | None:
+    """Return the seconds of a time such as `90` or `1m30s`; None if it is none. Source: convtime in misc.c."""
+    if not re.fullmatch(r"\+?(?:[0-9]{1,10}(?![0-9])[smhdw]?)+", text.lower()):
+        return None
+    seconds = sum(int(number) * _UNITS[unit] for number, unit in re.findall("([0-9]+)([smhdw]?)", text.lower()))
+    return seconds if seconds < 2**31 else None
+
+
 def port_number(text: str) -> int:
     """Return the port with this number or service name, or 0 if there is none."""
     if re.fullmatch(r"\+?[0-9]{1,9}", text):
@@ -440,6 +449,8 @@ def _validate(directive: Directive) -> None:
         raise directive.error(f"unknown value {words[0]!r}", f"known: {', '.join(CHOICES[name])}")
     if name == "port" and not port_number(words[0]):
         raise directive.error(f"{words[0]!r} is not a port", "write a number from 1 to 65535")
+    if name == "connecttimeout" and words[0] != "none" and seconds_of(words[0]) is None:
+        raise directive.error(f"{words[0]!r} is not a time", "write seconds, such as 30, or 1m30s")
     if name == "canonicalizemaxdots" and not re.fullmatch("[0-9]{1,9}", words[0]):
         raise directive.error(f"{words[0]!r} is not a number", "write decimal digits")
     if name == "match":

@@ -11,7 +11,7 @@ CHOICES = {
 """Keywords with a fixed set of values."""
 
 SINGLE = {
-    *("canonicalizemaxdots", "hostkeyalias", "hostname", "identityagent", "ignoreunknown", "port"),
+    *("canonicalizemaxdots", "connecttimeout", "hostkeyalias", "hostname", "identityagent", "ignoreunknown", "port"),
     *("revokedhostkeys", "tag", "user"),
 }
 """Other keywords with one argument."""
@@ -43,7 +43,7 @@ OTHER_TRUST = {
 _IGNORED = """
 addkeystoagent addressfamily afstokenpassing batchmode bindaddress bindinterface canonicalizepermittedcnames
 casignaturealgorithms challengeresponseauthentication channeltimeout checkhostip cipher ciphers clearallforwardings
-compression compressionlevel connectionattempts connecttimeout controlmaster controlpath controlpersist
+compression compressionlevel connectionattempts controlmaster controlpath controlpersist
 dsaauthentication dynamicforward enableescapecommandline enablesshkeysign escapechar exitonforwardfailure fallbacktorsh
 fingerprinthash forkafterauthentication forwardagent forwardx11 forwardx11timeout forwardx11trusted gatewayports
 globalknownhostsfile2 gssapiauthentication gssapiclientidentity gssapidelegatecredentials gssapikexalgorithms

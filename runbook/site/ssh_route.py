@@ -25,6 +25,7 @@ class Route:
     identity_files: empty for the default keys.
     agent: the socket of ssh-agent; None for $SSH_AUTH_SOCK, empty for no agent.
     other_trust: the options, with their places, by which only `ssh` accepts a host key that is in no file.
+    connect_timeout: the seconds of ConnectTimeout.
     """
 
     hostname: str
@@ -39,6 +40,7 @@ class Route:
     jump: Route | None = None
     proxy: ProxyCommand | None = None
     other_trust: tuple[str, ...] = ()
+    connect_timeout: float | None = None
 
     def recorded(self) -> dict[str, Any]:
         """Return the route as JSON-like data, without empty values and without the text of a ProxyCommand."""

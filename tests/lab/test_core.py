@@ -7,6 +7,8 @@ import os
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +17,7 @@ import pytest
 from rehearsal import Lab
 from runbook._util.concurrency import run_concurrently
 from runbook._util.hashing import sha256
-from runbook.errors import ApplyFailed, BecomeFailed
+from runbook.errors import ApplyFailed, AuthenticationRefused, BecomeFailed
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
@@ -126,6 +128,34 @@ def test_a_wrong_password_is_tried_once(lab: Lab, ask: Ask, make_site: MakeSite,
     attempts = wait_for(lambda: ask(node, log).splitlines()[len(before) :])
     assert [" 1 incorrect password attempt " in attempt for attempt in attempts] == [True]
     assert ask(node, f"ls -d {PLACE} 2>/dev/null || true") == ""
+
+
+@pytest.mark.parametrize("method", ["password", "keyboard-interactive", "publickey,password"])
+def test_openssh_takes_a_password_and_gets_a_wrong_one_once(
+    lab: Lab, ask: Ask, make_site: MakeSite, operator: dict[str, str], tmp_path: Path, method: str
+) -> None:
+    node, wrong = lab.nodes[0], tmp_path / "wrong"
+    wrong.write_text("not-the-password")
+    wrong.chmod(0o600)
+    allowed = "-o PasswordAuthentication=yes -o KbdInteractiveAuthentication=yes -o UsePAM=yes"
+    files = f"-o PidFile={PLACE}/pid -E {PLACE}/log"
+    ask(node, f"mkdir {PLACE}; /usr/sbin/sshd -p 2222 {allowed} -o AuthenticationMethods={method} {files}")
+    wait_for(lambda: ask(node, f"cat {PLACE}/pid 2>/dev/null || true"))
+
+    def whoami(password: str) -> str:
+        login = Login.of(make_site(node1=operator | {"password": password}).hosts[0])
+        session = SshSession(node.name, replace(login, port=2222, host_key_alias=node.address))
+        with closing(session):
+            return session.execute([Piece("0", "id -un")], time.monotonic() + 60).frames["0"].out
+
+    try:
+        assert whoami(operator["become_password"]) == "root\n"
+        for _ in range(3):
+            with pytest.raises(AuthenticationRefused, match="did not accept the password"):
+                whoami(f"file:{wrong}")
+        assert ask(node, f"grep -cE '^Failed password|PAM: Authentication failure' {PLACE}/log") == "1"
+    finally:
+        ask(node, f"kill $(cat {PLACE}/pid)")
 
 
 def test_the_password_is_in_no_process_log_or_output(

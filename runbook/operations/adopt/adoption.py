@@ -85,9 +85,8 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
     discovery = discover(addresses, access)
     if not discovery.surveys:
         reasons = "\n".join(f"{address}: {reason}" for address, reason in discovery.unreachable.items())
-        raise HostUnreachable(
-            f"no host answered\n{reasons}", "correct the addresses, or --user, --key and --known-hosts"
-        )
+        hint = "correct the addresses, or --user, --key and --known-hosts; for a password, add --ask-password"
+        raise HostUnreachable(f"no host answered\n{reasons}", hint)
     workload = MarathonWorkload.ask(discovery, access)
     draft = parameters(discovery, access, unique_names([path.stem])[0], workload.apps)
     if not draft.found:

@@ -46,9 +46,9 @@ DEFAULT_PATH = "/marathon"
 
 @dataclass(frozen=True)
 class Access:
-    """How the hosts are reached: the user, the port, the private key, the trusted host keys, and the password for sudo.
+    """How the hosts are reached: the user, the port, the private key, the trusted host keys, and the passwords.
 
-    `become_password` is a reference to a secret.
+    `password`, that of the login, and `become_password`, that for sudo, are references to secrets.
     """
 
     user: str = "root"
@@ -56,6 +56,7 @@ class Access:
     key: Path | None = None
     known_hosts: Path | None = None
     become_password: str | None = None
+    password: str | None = field(default=None, kw_only=True)
     ca: Path | None = field(default=None, kw_only=True)
     """The CA of Marathon and Mesos, if they speak HTTPS."""
     config: Path | None = None
@@ -93,6 +94,7 @@ class Access:
             "user": self.user,
             "port": self.port,
             "key": _absolute(self.key),
+            "password": self.password,
             "known_hosts": _absolute(self.known_hosts),
             "become": "none" if self.user == "root" else "sudo",
             "become_password": self.become_password,

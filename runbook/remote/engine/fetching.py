@@ -47,10 +47,10 @@ def fetch(
 ) -> dict[FactBatch, Fetched | Unknown]:
     """Run the scripts of batches in one execution. Raises nothing: without a result, the answer is `Unknown`."""
     pieces = [_piece(str(number), batch) for number, batch in enumerate(batches)]
-    deadline = time.monotonic() + GRACE + sum(batch.seconds for batch in batches)
     try:
         if patience := next((batch.patience for batch in batches), None):
             session.connect(patience=patience)
+        deadline = time.monotonic() + GRACE + sum(batch.seconds for batch in batches)
         frames = session.execute(pieces, deadline).frames
     except RunbookError as error:
         if isinstance(error, ConnectionLost) and reconnects:

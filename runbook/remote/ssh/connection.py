@@ -7,18 +7,19 @@ from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import paramiko
 
-from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable
-from runbook.remote.ssh import channels
-from runbook.remote.ssh.identities import Authentication, SecondFactor
+from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable, LoginTimeout
+from runbook.remote.ssh import channels, time_limits
+from runbook.remote.ssh.authentication import PASSWORD_METHODS, Authentication, NoAnswer, PasswordRefused, SecondFactor
 from runbook.remote.ssh.known_hosts import HostKeyPolicy, KnownKeys, known_keys, place_for_key
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.proxy import ProxySocket
-from runbook.remote.ssh.transport import CERTIFICATE, RSA, Transport, new_transport
+from runbook.remote.ssh.transport import RSA, Transport, new_transport
 
 if TYPE_CHECKING:
     import fabric
@@ -39,21 +40,23 @@ _HOST_KEY_TYPES = ("ssh-ed25519", *(f"ecdsa-sha2-nistp{bits}" for bits in (256, 
 
 
 def connect(login: Login, timeout: float, gateway: fabric.Connection | None = None) -> fabric.Connection:
-    """Open a connection to the host of `login` within `timeout` seconds.
+    """Open a connection to the host of `login`, which must answer within `timeout` seconds, or its ConnectTimeout.
 
+    The authentication has a time limit of its own (`time_limits.py`).
     `gateway` is an open connection to `login.gateway`. Without it, the connection opens the jump hosts of the login for
     itself, and closes them when it is closed. Raises HostUnreachable or one of its subclasses.
     """
     from runbook.remote.ssh.fabric_connection import FabricConnection, plain_config
 
     known = known_keys(login)
-    authentication = Authentication(login, timeout)
+    limit = time_limits.to_answer(timeout, login.connect_timeout)
+    authentication = Authentication(login, limit)
     options: dict[str, Any] = {
         "transport_factory": partial(new_transport, certified=bool(known.signers)),
-        "timeout": timeout,
-        "banner_timeout": timeout,
-        "auth_timeout": timeout,
-        "channel_timeout": timeout,
+        "timeout": limit,
+        "banner_timeout": limit,
+        "auth_timeout": time_limits.to_authenticate(login.connect_timeout),
+        "channel_timeout": limit,
         "disabled_algorithms": {"keys": _unknown_types(known)},
         "auth_strategy": authentication,
     }
@@ -128,8 +131,12 @@ def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error
             "exchange",
             "check that sshd listens at this port, and its limits (MaxStartups, hosts.deny, fail2ban) on the host",
         )
-    if isinstance(error, TimeoutError):
-        reason = "no answer in time"
+    if isinstance(error, NoAnswer | TimeoutError):
+        return LoginTimeout(
+            f"{login} finished the key exchange, but not the login: {reason}; its sshd may wait for DNS (UseDNS)",
+            "check that the name servers in the host's /etc/resolv.conf answer, or set `UseDNS no` in its sshd_config; "
+            "to wait longer, set ConnectTimeout in ssh.config",
+        )
     cause, hint = _refusal(login, transport, error)
     message = f"{login} refused the login: {cause or reason}"
     if banner := transport.get_banner():
@@ -140,15 +147,21 @@ def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error
 def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str, str]:
     """Return the cause of a refused login (empty if unknown) and the hint."""
     key = getattr(transport.auth_handler, "private_key", None)
+    if isinstance(error, PasswordRefused):
+        return str(error), (
+            f"check the password in {login.password}, and on the host PermitRootLogin and the account "
+            f"(`faillock --user {login.user}`, `chage -l {login.user}`); a new command tries the password once more"
+        )
     if isinstance(error, SecondFactor):
         return (
-            f"its sshd accepted the key, and also requires {' or '.join(error.methods)}",
-            "allow `AuthenticationMethods publickey` for this user in the host's sshd_config",
+            f"its sshd accepted the {error.accepted}, and also requires {' or '.join(error.methods)}",
+            _or_password(login, error.methods)
+            + "allow `AuthenticationMethods publickey` for this user in the host's sshd_config",
         )
     if isinstance(error, paramiko.BadAuthenticationType):
         return (
             f"its sshd allows {', '.join(error.allowed_types)} and no public key",
-            "set `PubkeyAuthentication yes` in the host's sshd_config",
+            _or_password(login, error.allowed_types) + "set `PubkeyAuthentication yes` in the host's sshd_config",
         )
     if key is not None and (refusal := _unsupported_key(transport, key)):
         return refusal
@@ -159,9 +172,12 @@ def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str,
             "`journalctl -u sshd` shows on the host; if ssh-agent offers many keys, set ssh.key",
         )
     if key is None and not isinstance(error, paramiko.AuthenticationException):
+        if login.password:
+            cause = "its sshd allows no password, and there is no key to offer"
+            return cause, "set ssh.key, or `PasswordAuthentication yes` in the host's sshd_config"
         return (
             "no key to offer: ssh.key is not set, ssh-agent has none, and ~/.ssh has no id_* file",
-            "set ssh.key, or load a key into ssh-agent (`ssh-add`)",
+            "set ssh.key or ssh.password, or load a key into ssh-agent (`ssh-add`)",
         )
     return "", (
         "check ssh.user and ssh.key, and on the host the user's authorized_keys (its mode, and those of ~ and ~/.ssh), "
@@ -169,16 +185,25 @@ def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str,
     )
 
 
+def _or_password(login: Login, methods: Sequence[str]) -> str:
+    """Return the beginning of a hint if the server would take a password and the login has none."""
+    if login.password is None and any(method in PASSWORD_METHODS for method in methods):
+        return "set ssh.password (for a bastion, ssh.gateway.password), or "
+    return ""
+
+
 def _unsupported_key(transport: Transport, key: paramiko.PKey) -> tuple[str, str] | None:
-    """Return cause and hint if the server supports no signature that the key can make, otherwise None."""
-    kind, ed25519 = key.get_name(), "use an Ed25519 key: `ssh-keygen -t ed25519`, add its .pub to authorized_keys"
-    offered = {name for name in transport.preferred_pubkeys if name in (RSA if kind in RSA else (kind,))}
-    if kind.endswith(CERTIFICATE):
+    """Return cause and hint if the key is of RSA and the server announces no signature for it, otherwise None.
+
+    For other keys the announcement proves nothing: CentOS 7's OpenSSH 7.4 announces only RSA, and accepts them too.
+    """
+    kind = key.get_name()
+    if kind not in RSA or not transport.signatures or any(name in RSA for name in transport.signatures):
         return None
-    if transport.signatures and not offered & set(transport.signatures):
-        names = ", ".join(transport.signatures)
-        return f"its sshd supports no {kind} key (it supports {names})", f"{ed25519}, and set ssh.key to it"
-    return None
+    return (
+        f"its sshd supports no {kind} key (it supports {', '.join(transport.signatures)})",
+        "use an Ed25519 key: `ssh-keygen -t ed25519`, add its .pub to authorized_keys, and set ssh.key to it",
+    )
 
 
 def reason_of(error: Exception) -> str:

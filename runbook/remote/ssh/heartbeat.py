@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from types import TracebackType
 from typing import Self
 
@@ -67,6 +68,23 @@ class Watchdog:
         """Whether the deadline has passed."""
         return self._expired or time.monotonic() >= self._deadline
 
+    @property
+    def deadline(self) -> float:
+        """The deadline as it is now."""
+        return self._deadline
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stop the clock during the `with` block: the deadline moves by the time that it takes."""
+        self._stop()
+        began = time.monotonic()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._deadline += time.monotonic() - began
+                self._wind_up()
+
     def renew(self) -> None:
         """Note a sign of progress."""
         self._deadline = time.monotonic() + self._patience
@@ -77,6 +95,9 @@ class Watchdog:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        self._stop()
+
+    def _stop(self) -> None:
         with self._lock:
             timer, self._timer = self._timer, None
         if timer is not None:

@@ -9,7 +9,7 @@ import base64
 import copy
 import os
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -29,52 +29,25 @@ DEFAULT_KEYS = ("id_rsa", "id_ecdsa", "id_ed25519")
 _MAGIC = b"openssh-key-v1\0"
 
 
-class SecondFactor(paramiko.AuthenticationException):
-    """The server accepted a key, and requires one of `methods` as well."""
-
-    def __init__(self, methods: Sequence[str]) -> None:
-        super().__init__("a second factor is required")
-        self.methods = methods
-
-
-class Authentication:
-    """Logs in with the keys of a login; an `auth_strategy` for paramiko's client.
+class LoginKeys:
+    """The keys of a login. `unusable` has the reason for each key or certificate that could not be offered.
 
     A named key is taken from ssh-agent if it is there, so it needs no passphrase, and the agent's other keys do not use
-    up the attempts that sshd allows (MaxAuthTries). Raises AuthenticationRefused, before any connection is opened, if
-    `login.key` is not the file of a key.
+    up the attempts that sshd allows (MaxAuthTries). Raises AuthenticationRefused if `login.key` is not the file of a
+    key. `timeout` limits the wait for the agent.
     """
 
     def __init__(self, login: Login, timeout: float) -> None:
         self._login = login
         self._timeout = timeout
-        self._unusable: list[AuthenticationRefused] = []
+        self.unusable: list[AuthenticationRefused] = []
         if login.key is not None and _public_key(login.key) is None:
             self._private_key(login.key)
 
-    def authenticate(self, transport: paramiko.Transport) -> None:
-        """Offer one key after another. Raises paramiko's error for the last, or AuthenticationRefused without a key."""
-        refusal: paramiko.SSHException | None = None
+    def keys(self) -> Generator[paramiko.PKey, None, None]:
+        """Yield the keys in the order in which they are offered. The agent can sign until the generator is closed."""
         with closing(_Agent(self._login.agent, self._timeout)) as agent:
-            for key in self._keys(agent.get_keys()):
-                try:
-                    further = transport.auth_publickey(self._login.user, key)
-                except paramiko.AuthenticationException as error:
-                    refusal = error
-                else:
-                    if not further:
-                        return
-                    refusal = SecondFactor(further)
-                if not transport.is_active():
-                    break
-        if refusal is None and self._unusable:
-            raise self._unusable[0]
-        raise refusal or paramiko.SSHException("no key to offer")
-
-    @property
-    def skipped(self) -> str:
-        """Why keys could not be offered, as an addition to the message of a refused login."""
-        return "".join(f"; {error.message}" for error in self._unusable)
+            yield from self._keys(agent.get_keys())
 
     def _keys(self, held: Sequence[AgentKey]) -> Iterator[paramiko.PKey]:
         """Yield the named keys that the agent holds, then its other keys, then the keys from files."""
@@ -97,7 +70,7 @@ class Authentication:
             try:
                 loaded = self._private_key(path)
             except AuthenticationRefused as error:
-                self._unusable.append(error)
+                self.unusable.append(error)
             else:
                 yield from _with_certificates(loaded, certificates)
 
@@ -111,7 +84,7 @@ class Authentication:
             if path in self._login.certificate_files or not isinstance(error, FileNotFoundError):
                 reason = getattr(error, "strerror", None) or "not a certificate"
                 message = f"the certificate {path} cannot be read: {reason}"
-                self._unusable.append(AuthenticationRefused(message, "correct CertificateFile, or renew the file"))
+                self.unusable.append(AuthenticationRefused(message, "correct CertificateFile, or renew the file"))
             return None
 
 

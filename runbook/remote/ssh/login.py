@@ -8,14 +8,14 @@ from pathlib import Path
 
 import paramiko
 
-from runbook.secrets import Secret
+from runbook.secrets import Secret, SecretReference
 from runbook.site import HostParameters
 from runbook.site.ssh_route import ProxyCommand, Route
 
 
 @dataclass(frozen=True)
 class Login:
-    """The address, user and key with which a host is reached.
+    """The address, user, key and password with which a host is reached.
 
     address: where SSH connects to. With `ssh.config` it can differ from the address that services advertise.
     key: the only key to offer. If it is None, the keys of ssh-agent and `identity_files` are tried.
@@ -25,6 +25,7 @@ class Login:
     relay: the host may exchange uploaded files with other hosts (`relay.py`).
     passphrase: returns the passphrase of the key files.
     advertised: the address of the host within the cluster, if it is not `address`.
+    password: where the password of the login is. Without it, only keys are offered.
     known_hosts_files: all files with host keys, of which any may be missing. If it is empty, `known_hosts` must exist.
     The other fields are those of `Route`.
     """
@@ -48,6 +49,8 @@ class Login:
     host_key_alias: str | None = None
     proxy: ProxyCommand | None = None
     other_trust: tuple[str, ...] = field(default=(), compare=False)
+    password: SecretReference | None = None
+    connect_timeout: float | None = None
 
     @classmethod
     def of(cls, host: HostParameters) -> Login:
@@ -63,8 +66,11 @@ class Login:
             login = cls(
                 host.address, ssh.user, ssh.port, ssh.key, ssh.known_hosts, gateway=gateway, passphrase=passphrase
             )
+        if login.gateway and ssh.gateway and ssh.gateway.password:
+            login = replace(login, gateway=replace(login.gateway, password=ssh.gateway.password))
         return replace(
             login,
+            password=ssh.password,
             become=ssh.become == "sudo",
             become_password=ssh.become_password.resolve if ssh.become_password else None,
             relay=ssh.relay,
@@ -89,6 +95,7 @@ class Login:
             host_key_alias=route.host_key_alias,
             proxy=route.proxy,
             other_trust=route.other_trust,
+            connect_timeout=route.connect_timeout,
         )
 
     def __str__(self) -> str:

@@ -23,7 +23,7 @@ from runbook.errors import (
     StepFailed,
 )
 from runbook.events import emit_progress
-from runbook.remote.ssh import channels
+from runbook.remote.ssh import channels, time_limits
 from runbook.remote.ssh.connection import Gateway, connect, reason_of
 from runbook.remote.ssh.heartbeat import BEAT, Watchdog
 from runbook.remote.ssh.login import Login
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     import fabric
 
 CONNECT_TIMEOUT = 15.0
-"""Seconds that opening a connection may take, including retries."""
+"""Seconds within which a host must answer, including retries, unless it has a ConnectTimeout."""
 SHORTEST_RETRY = 1.0
 """Seconds that must be left for another attempt. A shorter one would time out, and hide why the earlier ones failed."""
 EOF_GRACE = 2.0
@@ -95,6 +95,7 @@ class SshSession:
         self._turn = threading.RLock()
         self._connection: fabric.Connection | None = None
         self._reached = False
+        self._logged_in_at = 0.0
 
     def without_sudo(self) -> SshSession:
         """Return a new session to this host whose scripts run as the login's user. The caller closes it."""
@@ -103,17 +104,15 @@ class SshSession:
     # the connection
 
     def connect(self, deadline: float | None = None, *, patience: float | None = None) -> None:
-        """Open the connection unless it is already open, within `patience` seconds and before `deadline`.
+        """Open the connection unless it is already open. Raises HostUnreachable or one of its subclasses.
 
-        `deadline` is a value of `time.monotonic()`.
-
-        Raises HostUnreachable or one of its subclasses. Raises TimeoutError if the connection opened only after the
-        deadline: the timer of `_limited` cannot close a connection that does not exist yet.
+        The host must answer within `patience` seconds and before `deadline`, a value of `time.monotonic()`, or else
+        within its ConnectTimeout. The authentication has a time limit of its own (`time_limits.py`).
         """
         patience = patience or CONNECT_TIMEOUT
         if deadline is not None:
             patience = min(patience, _left(deadline))
-        limit = time.monotonic() + patience
+        limit = time.monotonic() + time_limits.to_answer(patience, self.login.connect_timeout)
         with self._turn:
             if self._is_connected:
                 return
@@ -122,8 +121,7 @@ class SshSession:
             except HostUnreachable as error:
                 self._connection = self._retried(error, limit)
             self._reached = True
-            if deadline is not None and time.monotonic() >= deadline:
-                raise TimeoutError
+            self._logged_in_at = time.monotonic()
 
     def _retried(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
         """Try again after the first attempt failed, unless the cause is permanent. Raises the last attempt's error."""
@@ -181,7 +179,7 @@ class SshSession:
     ) -> Transcript:
         """Run `pieces` in one execution of /bin/sh, and return their output.
 
-        deadline: a value of `time.monotonic()`. It moves with each heartbeat of the script (`heartbeat.py`).
+        deadline: a value of `time.monotonic()`. A login moves it, and so does each heartbeat (`heartbeat.py`).
         on_mark: called with `begin` or `end` and the key of a piece, while the script runs.
         environment: sh text before the pieces.
         exclusive: first wait until no other exclusive script runs on the host.
@@ -196,13 +194,13 @@ class SshSession:
             environment += exclusive_prologue(max(1, int(_left(deadline)) - 2))
         script = compose(pieces, marker, environment)
         reader = TranscriptReader(marker, on_mark)
-        with self._turn, self._limited(deadline, reader) as watchdog:
+        with self._limited(deadline, reader) as watchdog:
 
             def on_beat() -> None:
                 watchdog.renew()
                 emit_progress("the script makes progress", host=self.name)
 
-            status = self._converse(self._channel(deadline), script, reader, on_beat)
+            status = self._converse(self._channel(watchdog), script, reader, on_beat)
         transcript = reader.close()
         if not transcript.done or transcript.broken or transcript.lacking(pieces):
             raise self.broken_off(status, transcript)
@@ -213,8 +211,8 @@ class SshSession:
 
         Its standard input stays open. Other calls do not wait for it. Raises HostUnreachable or one of its subclasses.
         """
-        with self._turn, self._limited(deadline, TranscriptReader("")):
-            channel = self._channel(deadline)
+        with self._limited(deadline, TranscriptReader("")) as watchdog:
+            channel = self._channel(watchdog)
             try:
                 self._send_script(channel, script)
             except BaseException:
@@ -224,36 +222,48 @@ class SshSession:
 
     @contextmanager
     def _limited(self, deadline: float, reader: TranscriptReader) -> Iterator[Watchdog]:
-        """Close the connection at the deadline, which ends any call that hangs.
+        """Wait for the other calls. Then close the connection at the deadline, which ends any call that hangs.
 
         Raises DeadlinePassed, or ConnectionLost if the connection broke before the deadline.
         """
-        if time.monotonic() >= deadline:
-            raise self._timed_out(reader.close())
+        called = time.monotonic()
 
         def end() -> None:
             if (connection := self._connection) is not None and connection.is_connected:
                 connection.transport.close()
 
-        with Watchdog(deadline, end) as watchdog:
-            try:
-                yield watchdog
-            except channels.BROKEN as error:
-                late = watchdog.expired
-                self.close()
-                transcript = reader.close()
-                raise (self._timed_out(transcript) if late else self._lost(reason_of(error), transcript)) from error
+        with self._turn:
+            deadline += max(0.0, self._logged_in_at - called)  # this call has waited for the login of another
+            if time.monotonic() >= deadline:
+                raise self._timed_out(reader.close())
+            with Watchdog(deadline, end) as watchdog:
+                try:
+                    yield watchdog
+                except channels.BROKEN as error:
+                    late = watchdog.expired
+                    self.close()
+                    transcript = reader.close()
+                    if late:
+                        raise self._timed_out(transcript) from error
+                    raise self._lost(reason_of(error), transcript) from error
 
-    def _channel(self, deadline: float) -> paramiko.Channel:
+    def _log_in(self, watchdog: Watchdog) -> None:
+        """Open the connection unless it is open. The login does not count against the deadline of a script."""
+        if watchdog.expired:
+            raise TimeoutError
+        with watchdog.paused():
+            self.connect(watchdog.deadline)
+
+    def _channel(self, watchdog: Watchdog) -> paramiko.Channel:
         """Open a channel. If the open connection turns out to be dead, reconnect: nothing was sent yet."""
         if self._is_connected:
             try:
-                return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(deadline)))
+                return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(watchdog.deadline)))
             except channels.BROKEN:
                 self.close()
-        self.connect(deadline)
+        self._log_in(watchdog)
         try:
-            return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(deadline)))
+            return self._transport.open_session(timeout=min(CONNECT_TIMEOUT, _left(watchdog.deadline)))
         except paramiko.ChannelException as error:
             raise self._no_shell(f"sshd opened no session ({error.text})") from error
 
@@ -314,17 +324,17 @@ class SshSession:
         `deadline` bounds silence: it moves whenever bytes were sent, so the call may return long after it.
         """
         total = artifact_size(upload)
-        with self._turn, self._limited(deadline, TranscriptReader("")) as watchdog:
+        with self._limited(deadline, TranscriptReader("")) as watchdog:
 
             def progress(done: int, total: int) -> None:
                 watchdog.renew()
                 if on_progress:
                     on_progress(done, total)
 
-            self.connect(deadline)
+            self._log_in(watchdog)
             try:
                 with self._open_sftp() as sftp:
-                    return self._send(sftp, upload, total, deadline, progress)
+                    return self._send(sftp, upload, total, watchdog.deadline, progress)
             except paramiko.SFTPError as error:
                 raise StepFailed(
                     f"{self.name}: its SFTP server sent an invalid response ({error})",

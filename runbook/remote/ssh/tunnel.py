@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 LOGIN_TIMEOUT = 10.0
-"""Seconds for the login. They do not count against the time limit of the connection to the service."""
+"""Seconds for the SSH server to answer. They and the authentication do not count against the limit of the service."""
 RETRY_AFTER = 10.0
 """Seconds for which a failed login is not repeated: each attempt can take LOGIN_TIMEOUT."""
 ALIVE_TIMEOUT = 5.0
@@ -41,7 +41,7 @@ _NUMBERS = {os.strerror(number): number for number in (errno.ECONNREFUSED, errno
 class Tunnel:
     """One SSH connection that carries TCP connections. It is opened on first use, and again after it broke.
 
-    `name` is the SSH server in messages. `log_in` returns the connection within the given number of seconds.
+    `name` is the SSH server in messages. `log_in` returns the connection, if the server answers in the given seconds.
     Scripts use other connections, because a script that passes its deadline is ended by closing its connection.
     """
 

@@ -20,6 +20,7 @@ from runbook.errors import (
     HostKeyRevoked,
     HostKeyUnknown,
     LoginShellFailed,
+    LoginTimeout,
     RunbookError,
     StepFailed,
 )
@@ -147,6 +148,7 @@ _REFUSALS: Mapping[type, tuple[str, str]] = {
     HostKeyChanged: ("host key", "changed"),
     HostKeyRevoked: ("host key", "revoked"),
     AuthenticationRefused: ("login", "refused"),
+    LoginTimeout: ("login", "no answer"),
     LoginShellFailed: ("login", "no shell"),
     BecomeFailed: ("sudo", "refused"),
 }
@@ -216,8 +218,11 @@ def _systemd(site: Site, report: HostReport, verifies: bool = False) -> Finding:
     state = answer.value if isinstance(answer, Found) else ""
     is_up = state in ("running", "starting", "degraded")
     if is_up and (report.facts.value(FIREWALLD) or NO_UNIT).active == "active":
-        evidence = "firewalld is active: it must open the ports of the cluster, and a reload removes Docker's rules"
-        hint = f"open each port with firewall-cmd, with and without --permanent; if you must reload, {RESTART_DOCKER}"
+        evidence = "firewalld is active: it must open the ports of the cluster, and a reload can remove Docker's rules"
+        hint = (  # Docker 1.11 writes them again when firewalld announces a reload: libnetwork, setup_firewalld.go
+            "open each port with firewall-cmd, with and without --permanent. After a reload, run `runbook status`; "
+            f"only if it misses Docker's rules, {RESTART_DOCKER}"
+        )
         return report.warning("firewalld", evidence, hint)
     if state == "degraded":
         evidence = f"failed units: {', '.join(report.facts.need(FailedUnits()))}"

@@ -12,6 +12,7 @@ from runbook.causes import ClusterReading, question
 from runbook.causes.diagnosis import Diagnosis, find_causes
 from runbook.causes.reading import PATIENCE
 from runbook.findings import Severity
+from runbook.remote.ssh import time_limits
 from runbook.services.overview.parts import NAMED as NAMED
 from runbook.services.overview.parts import WELL as WELL
 from runbook.services.overview.parts import PartStatus as PartStatus
@@ -59,7 +60,8 @@ class ClusterStatus:
         `compare` also `comparisons`. An operator waits for that, so a daemon counts as silent after `PATIENCE` seconds.
         `is_awaited` sets that limit without the search.
         """
-        with ClusterReading(site, patience=PATIENCE if explain or is_awaited else None) as cluster:
+        patience = PATIENCE if explain or is_awaited else None
+        with time_limits.hurried(), ClusterReading(site, patience=patience) as cluster:
             status = _look_at(cluster, explain=explain)
             if not explain or _are_well(status.parts):
                 return status
@@ -91,7 +93,8 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
     site = cluster.site
     asks: list[Ask] = [ask for role, ask in _ASKS.items() if site.having(role)]
     if not asks:
-        return ClusterStatus(site.name, ())
+        reason = f"no host has a role whose service status asks ({', '.join(_ASKS)}); the daily check reads the hosts"
+        return ClusterStatus(site.name, (), not_seen=(reason,))
 
     def parts_of(ask: Ask) -> list[PartStatus]:
         parts = list(ask(cluster))

@@ -57,6 +57,8 @@ class Faults:
     refuse_commands: bool = False
     refuse_sessions: bool = False
     allowed_logins: str = "publickey"
+    login_delay: float = 0.0  # seconds before the first answer to a login, like sshd's UseDNS with a dead name server
+    questions: tuple[str, ...] = ("Password: ",)  # of keyboard-interactive, one after another
     end_logins: bool = False  # closes the connection at the login, like PAM for a refused account
     banner: str = ""  # sent before the result of the login
     times: int = 1_000_000
@@ -172,6 +174,8 @@ class SshServer:
         self.commands: list[str] = []
         self.offered: list[paramiko.PKey] = []
         self.users: list[str] = []
+        self.password: str | None = None
+        self.passwords: list[str] = []  # all that were received
         self.refused_destinations: set[tuple[str, int]] = set()
         self.forwarded: list[tuple[str, int]] = []
         self.uploaded = 0
@@ -439,6 +443,30 @@ class _Interface(paramiko.ServerInterface):
         self.server = server
         self.transport = transport
         self.destinations: dict[int, socket.socket] = {}
+        self.delay = server.faults.login_delay
+        self.questions: list[str] = []
+
+    def _wait_for_dns(self) -> None:
+        delay, self.delay = self.delay, 0.0
+        self.server.ended.wait(delay)
+
+    def check_auth_none(self, username: str) -> int:
+        self._wait_for_dns()
+        return paramiko.AUTH_FAILED
+
+    def check_auth_password(self, username: str, password: str) -> int:
+        self.server.passwords.append(password)
+        return paramiko.AUTH_SUCCESSFUL if password == self.server.password else paramiko.AUTH_FAILED
+
+    def check_auth_interactive(self, username: str, _submethods: str) -> paramiko.InteractiveQuery:
+        self.questions = list(self.server.faults.questions)
+        return paramiko.InteractiveQuery("", "", (self.questions.pop(0), False))
+
+    def check_auth_interactive_response(self, responses: list[str]) -> int | paramiko.InteractiveQuery:
+        result = self.check_auth_password("", responses[0])
+        if self.questions:
+            return paramiko.InteractiveQuery("", "", (self.questions.pop(0), False))
+        return result
 
     def get_allowed_auths(self, username: str) -> str:
         return self.server.faults.allowed_logins
@@ -447,6 +475,7 @@ class _Interface(paramiko.ServerInterface):
         return self.server.faults.banner, "en"
 
     def check_auth_publickey(self, username: str, key: paramiko.PKey) -> int:
+        self._wait_for_dns()
         if self.server.faults.end_logins:
             self.transport.sock.close()
         self.server.offered.append(key)

@@ -29,6 +29,7 @@ from runbook.fleet.order import FleetOrder
 from runbook.operations.backup.arguments import BackupSource
 from runbook.operations.backup.saving import BackUp
 from runbook.records import notification
+from runbook.records.record import history_of
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
@@ -276,6 +277,7 @@ def ssh_cases(ssh: str) -> dict[str, Case]:
         f"{ssh}.port": Case(2222, login),
         f"{ssh}.key": Case("key", login),
         f"{ssh}.passphrase": Case(FIRST, login),
+        f"{ssh}.password": Case(FIRST, login),
         f"{ssh}.known_hosts": Case("hosts", login),
         f"{ssh}.become": Case("sudo", login),
         f"{ssh}.become_password": Case(FIRST, login, {f"{ssh}.become": "sudo"}),
@@ -283,6 +285,7 @@ def ssh_cases(ssh: str) -> dict[str, Case]:
         f"{ssh}.gateway.user": Case("jump", login, gateway),
         f"{ssh}.gateway.port": Case(2222, login, gateway),
         f"{ssh}.gateway.key": Case("key", login, gateway),
+        f"{ssh}.gateway.password": Case(FIRST, login, gateway),
         f"{ssh}.tunnel": Case("always", tunnel),
         f"{ssh}.relay": Case(True, login),
     }
@@ -486,3 +489,10 @@ def test_check_warns_of_what_other_values_leave_without_effect(
     assert result.ok
     assert result.heading.endswith("1 warning" if fields else "0 warnings")
     assert ("no effect" in repr(result)) is bool(fields)
+
+
+def test_a_chapter_records_a_warning_for_a_parameter_without_effect(working_directory: Path) -> None:
+    with closing(Overview.open(write(working_directory, {**DOCKER_ONLY, "allowed_signers": "signers"}))) as chapter:
+        history = history_of(chapter.directory)
+    (note,) = (note for note in history.notes if "allowed_signers: no effect" in note)
+    assert history.note_levels[note] == "warning"

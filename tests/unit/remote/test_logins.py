@@ -228,6 +228,17 @@ def test_an_sshd_that_supports_no_key_of_this_type_is_named(fleet: Fleet, server
         ask(session, ":")
 
 
+def test_what_an_sshd_announces_is_no_cause_for_a_key_that_is_not_of_rsa(
+    server: SshServer, session: SshSession, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """CentOS 7's OpenSSH 7.4 announces these two signatures, and accepts other keys too."""
+    monkeypatch.setattr("runbook.remote.ssh.transport.Transport.signatures", ["rsa-sha2-256", "rsa-sha2-512"])
+    server.faults.refuse_key = True
+    with pytest.raises(AuthenticationRefused, match="authorized_keys") as refused:
+        ask(session, ":")
+    assert "supports no" not in refused.value.message
+
+
 def test_an_sshd_that_allows_only_passwords_is_named(server: SshServer, session: SshSession) -> None:
     server.faults.allowed_logins, server.faults.refuse_key = "password", True
     with pytest.raises(AuthenticationRefused, match="its sshd allows password and no public key"):

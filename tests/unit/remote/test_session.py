@@ -149,13 +149,13 @@ def test_nothing_is_sent_after_the_deadline(server: SshServer, session: SshSessi
     assert not (server.home / "made").exists()
 
 
-def test_a_connection_that_opens_after_the_deadline_is_not_used(
+def test_the_deadline_of_a_script_starts_after_a_late_login(
     server: SshServer, session: SshSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     deadline = soon(0.3)
     connect_late(deadline, monkeypatch)
-    with pytest.raises(DeadlinePassed):
-        session.execute([Piece("a", "touch made; sleep 30")], deadline)
+    with within(20), pytest.raises(DeadlinePassed):
+        session.execute([Piece("a", "sleep 30; touch made")], deadline)
     assert not (server.home / "made").exists()
 
 

@@ -118,12 +118,15 @@ def test_a_login_profile_that_prints_before_sftp_is_named(
     assert ask(session, "echo still here").out == "still here\n"
 
 
-@pytest.mark.parametrize("seconds", [-1, 0.3])
-def test_no_upload_begins_after_its_deadline(
-    server: SshServer, session: SshSession, artifact: Upload, seconds: float, monkeypatch: pytest.MonkeyPatch
+def test_an_upload_has_its_time_after_a_late_login(
+    session: SshSession, artifact: Upload, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    deadline = soon(seconds)
+    deadline = soon(2)
     connect_late(deadline, monkeypatch)
+    assert Path(session.upload(artifact, deadline)).read_bytes() == artifact.local.read_bytes()
+
+
+def test_no_upload_begins_after_its_deadline(server: SshServer, session: SshSession, artifact: Upload) -> None:
     with within(5), pytest.raises(DeadlinePassed):
-        session.upload(artifact, deadline)
+        session.upload(artifact, soon(-1))
     assert not (server.home / ".cache").exists()

@@ -49,7 +49,7 @@ from runbook.errors import (
 )
 from runbook.remote.presence import cause_of
 from runbook.secrets import mask
-from runbook.services.common.http.routed_pools import RoutedPools
+from runbook.services.common.http.routed_pools import RoutedPools, connected_at
 
 Query = Mapping[str, str | int | list[str]]
 """Query parameters; a list repeats its parameter."""
@@ -65,7 +65,7 @@ _HEADERS = dict(default_headers())
 
 @dataclass(frozen=True)
 class Timeouts:
-    """Limits in seconds: to `connect`, for a pause within an answer (`read`), and for the `whole` exchange."""
+    """Limits in seconds: to `connect`, then for a pause within an answer (`read`), and for the `whole` exchange."""
 
     connect: float = 3.0
     read: float = 10.0
@@ -320,6 +320,8 @@ class Endpoint(HttpClient):
         return not weaker and (_origin(parts) == self.address or _origin(parts) in self._peers)
 
     def _read(self, response: BaseHTTPResponse, deadline: float) -> Answer:
+        # Opening the connection may include the login of a tunnel, which has its own time limit.
+        deadline = max(deadline, connected_at(response) + self.timeouts.whole)
         chunks = []
         # read1 returns what has arrived, so that the deadline also applies to a slow trickle
         while chunk := response.read1(_CHUNK, decode_content=True):

@@ -6,6 +6,7 @@ Only the socket differs. The header `Host`, the name for TLS and the check of th
 from __future__ import annotations
 
 import socket
+import time
 from typing import Any
 
 import urllib3
@@ -19,17 +20,20 @@ class _PlainConnection(HTTPConnection):
     def __init__(self, *arguments: Any, opener: Opener, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self._opener = opener
+        self.opened_at = 0.0
 
     def _new_conn(self) -> socket.socket:
         assert isinstance(self.timeout, int | float)
         try:
-            return self._opener(self.host, self.port, self.timeout)
+            opened = self._opener(self.host, self.port, self.timeout)
         except UnicodeError as error:  # an empty or overlong label
             raise LocationParseError(self.host) from error
         except TimeoutError as error:
             raise ConnectTimeoutError(self, str(error)) from error
         except OSError as error:
             raise NewConnectionError(self, str(error)) from error
+        self.opened_at = time.monotonic()
+        return opened
 
 
 class _TlsConnection(_PlainConnection, HTTPSConnection):
@@ -42,6 +46,12 @@ class _PlainPool(urllib3.HTTPConnectionPool):
 
 class _TlsPool(urllib3.HTTPSConnectionPool):
     ConnectionCls = _TlsConnection
+
+
+def connected_at(response: urllib3.BaseHTTPResponse) -> float:
+    """Return the value of `time.monotonic()` at which the connection of an unread response was open; 0 if unknown."""
+    connection = response.connection
+    return connection.opened_at if isinstance(connection, _PlainConnection) else 0.0
 
 
 class RoutedPools(urllib3.PoolManager):

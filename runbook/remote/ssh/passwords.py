@@ -1,0 +1,87 @@
+"""Remember which hosts have refused a password, so that one command does not lock an account with it.
+
+pam_faillock locks an account after three failures by default. A command logs in from many threads, and from a kernel
+for each chapter. So the memory is a private directory, with one file for each login. The name of a file is an HMAC
+whose key is only in the environment of the command: nothing on the disk allows a guess at the password.
+"""
+
+from __future__ import annotations
+
+import atexit
+import fcntl
+import hmac
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+VARIABLE = "RUNBOOK_COMMAND_KEY"
+"""Environment variable with the random key that the processes of one command share."""
+
+_ACCEPTED, _REFUSED = b"+", b"-"
+_OWN_KEY = os.urandom(16).hex()
+"""The key of a process that no command has started, such as a kernel of papermill."""
+
+
+class RefusedBefore(Exception):
+    """The host did not accept this password earlier in the command."""
+
+
+@contextmanager
+def one_command() -> Iterator[None]:
+    """Share the refusals with all processes that the `with` block starts. An enclosing command keeps its own."""
+    if os.environ.get(VARIABLE):
+        yield
+        return
+    os.environ[VARIABLE] = key = os.urandom(16).hex()
+    try:
+        yield
+    finally:
+        os.environ.pop(VARIABLE, None)
+        _forget(key)
+
+
+@contextmanager
+def attempt(account: str, password: str) -> Iterator[None]:
+    """Let the `with` block send a password to an account. If the block raises, the password counts as refused.
+
+    Until one attempt has succeeded, the others wait for it. Raises RefusedBefore, and OSError if the memory cannot be
+    written; the block does not run then.
+    """
+    key = os.environ.get(VARIABLE) or _OWN_KEY
+    directory = _directory(key)
+    directory.mkdir(mode=0o700, exist_ok=True)
+    path = directory / _digest(key, f"{account}\0{password}")
+    with open(path, "a+b", buffering=0) as history:
+        fcntl.flock(history, fcntl.LOCK_EX)
+        outcomes = path.read_bytes()
+        if outcomes.endswith(_REFUSED):
+            raise RefusedBefore
+        if outcomes:
+            fcntl.flock(history, fcntl.LOCK_UN)
+        else:
+            history.write(_REFUSED)  # stays the outcome if this process is killed
+        try:
+            yield
+        except BaseException:
+            history.write(_REFUSED)
+            raise
+        if not outcomes:
+            history.write(_ACCEPTED)
+
+
+def _digest(key: str, text: str) -> str:
+    return hmac.new(key.encode(), os.fsencode(text), "sha256").hexdigest()
+
+
+def _directory(key: str) -> Path:
+    return Path(tempfile.gettempdir(), f"runbook-logins-{_digest(key, 'directory')[:24]}")
+
+
+def _forget(key: str) -> None:
+    shutil.rmtree(_directory(key), ignore_errors=True)  # it exists only if a password was sent
+
+
+atexit.register(_forget, _OWN_KEY)
