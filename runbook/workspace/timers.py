@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from runbook import secrets, settings
+from runbook._util import notify_syntax
 from runbook.errors import BackupError, ParameterError, RecordError, RunbookError
 from runbook.records import files, notification
 from runbook.site import Site
@@ -60,7 +61,8 @@ After={after}
 Type=oneshot
 User={user}
 WorkingDirectory={directory}
-ExecStart={python} -P -m runbook.cli.unattended {options}{site} runbook {command}
+# With SELinux, systemd may not start a program in a home directory, but env may.
+ExecStart=/usr/bin/env {python} -P -m runbook.cli.unattended {options}{site} runbook {command}
 SyslogIdentifier={unit}
 # A run that hangs must end before the next one is due.
 TimeoutStartSec=20h
@@ -163,14 +165,14 @@ def objection_to_notify(command: str, directory: Path) -> tuple[str, str] | None
     try:
         program = notification.words_of(command)[0]
     except ValueError as error:
-        return str(error), "write mailto:ADDRESS, or the absolute path of a program with its arguments"
+        return str(error), notify_syntax.HINT
     sought = program
     if "/" in program:
         sought = os.path.abspath(directory / program)
     if shutil.which(sought, path=notification.SYSTEM_PATH):
         return None
     hint = "name an executable file by its absolute path"
-    if command.startswith(notification.MAILTO):
+    if command.startswith(notify_syntax.MAILTO):
         hint = "install a mail system such as postfix or msmtp-mta, or name another program"
     elif own := shutil.which(os.path.expanduser(program)):
         hint = f"write {os.path.abspath(own)}: a timer has neither your PATH nor a shell"
@@ -261,5 +263,5 @@ def _warnings(site: Site) -> Iterator[str]:
     for reference in dict.fromkeys(secrets.references(site.model_dump(exclude=unused))):
         if reference.kind != "file":
             yield f"a timer has neither your variables nor your keyring: write file:PATH in place of {reference}"
-    if not all(host.ssh.key or host.ssh.config for host in site.hosts):
-        yield "a timer has no SSH agent: it needs a key in ~/.ssh without a passphrase, or ssh.key"
+    if not all(host.ssh.key or host.ssh.password or host.ssh.config for host in site.hosts):
+        yield "a timer has no SSH agent: it needs a key in ~/.ssh without a passphrase, ssh.key or ssh.password"
