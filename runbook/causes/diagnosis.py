@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from runbook._util.wording import first
 from runbook.causes.areas import ROLE, Area, only_runs_tasks
-from runbook.causes.catalogue import all_rules
+from runbook.causes.catalogue import all_rules, chapter_guards
 from runbook.causes.cause import Kind, KnownCause
 from runbook.causes.commands import for_platform
 from runbook.causes.deferring import NotReadYet, deferred, read_together
@@ -180,7 +180,7 @@ class _Run:
                 hosts = [] if place is None else [self._cluster.host(place)]
                 for item in rule.function(self._cluster, *hosts):
                     if isinstance(item, Finding):
-                        result.findings.append(item)
+                        result.findings.append(_unless_refused(self._cluster, item))
                     else:
                         result.gauges.append(item)
             except Exception as error:  # noqa: BLE001 - a broken cluster gives odd answers; the other rules still help
@@ -276,6 +276,15 @@ def for_site(finding: Finding, site: Site) -> Finding:
         return re.sub(r"(?<= )SITE\b", lambda _: shlex.quote(str(site.file)), text)
 
     return replace(finding, hint=filled(finding.hint), command=filled(finding.command))
+
+
+def _unless_refused(cluster: ClusterReading, finding: Finding) -> Finding:
+    """Let the guard of a chapter judge an apply that a finding offers, whichever rule has yielded it."""
+    offer = re.fullmatch(r"runbook apply SITE --chapters (\d+)(?: --hosts (\S+))?", finding.command)
+    if offer is None or offer[1] not in chapter_guards():
+        return finding
+    chapter, host = offer.groups()
+    return chapter_guards()[chapter](cluster, finding, host or finding.subject, host is not None)
 
 
 def _applies(rule: Rule, place: str | None, roles: Collection[Role]) -> bool:

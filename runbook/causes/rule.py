@@ -18,6 +18,12 @@ if TYPE_CHECKING:
 Judged: TypeAlias = "Iterable[Finding | Gauge]"
 """What a rule yields. A gauge is a measured value with its limit, which the daily check draws."""
 
+ChapterGuard: TypeAlias = "Callable[[ClusterReading, Finding, str, bool], Finding]"
+"""Returns a finding that offers an apply, without that command if the chapter would refuse it.
+
+It also gets the name of the host concerned, and whether the apply selects only that host. It reads as a rule does.
+"""
+
 
 class CannotTell(Exception):
     """A rule has no means to judge, as on a host without a journal. That is no finding, and rules nothing out."""

@@ -49,6 +49,7 @@ class CheckOutcome:
         allowed. The check is then reported as not evaluated in every mode.
     applies: False if the claim was not tried because there is nothing to check (`not_applicable`).
     blocks: True if no apply can make the claim hold, so that it fails a plan too.
+    left_to_chapter: True if an apply of the chapter removes this obstacle itself, by earlier steps or at a gate.
     routine: True if no such run tries the claim, so that the terminal need not give the reason.
     """
 
@@ -61,6 +62,7 @@ class CheckOutcome:
     allowed: bool = True
     applies: bool = True
     blocks: bool = field(default=False, kw_only=True)
+    left_to_chapter: bool = field(default=False, kw_only=True, compare=False)
     routine: bool = field(default=False, kw_only=True, compare=False)
 
     @classmethod

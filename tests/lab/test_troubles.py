@@ -84,6 +84,8 @@ def test_trouble_is_named_and_its_hint_repairs_it(
         assert first.row <= ROWS
 
         choose(trouble.before, cluster)
+        if trouble.before and not first.command:  # its chapter refused until that choice was made
+            first = next(finding for finding in look().findings if finding.id == trouble.cause)
         follow(first, terminal, cluster)
         for finding in others:
             if finding.subject in trouble.also_on and finding.id == trouble.cause:

@@ -29,7 +29,6 @@ from runbook.services.overview.daemon_states import (
     master_state,
     slave_state,
 )
-from runbook.services.registry.errors import MAKE_WRITABLE
 from runbook.services.registry.questions import is_read_only
 from runbook.services.zookeeper import questions as zookeeper
 from runbook.services.zookeeper.checks import Ensemble
@@ -67,7 +66,20 @@ class PartStatus:
 
 
 def ask_zookeeper(cluster: ClusterReading) -> Iterator[PartStatus]:
-    yield zookeeper_status(zookeeper.ensemble(cluster))
+    yield _with_data(zookeeper_status(zookeeper.ensemble(cluster)), cluster)
+
+
+def _with_data(status: PartStatus, cluster: ClusterReading) -> PartStatus:
+    """Add what `verify` finds in members that each look well: other data than the rest."""
+    if status.state is not Severity.OK:
+        return status
+    try:
+        has_diverged = bool(zookeeper.divergence(cluster))
+    except ServiceError:
+        return replace(status, summary=f"{status.summary}; their data could not be compared")
+    if has_diverged:
+        return replace(status, state=Severity.WARNING, summary=f"{status.summary}; their data differ")
+    return status
 
 
 def ask_mesos(cluster: ClusterReading) -> Iterator[PartStatus]:
@@ -134,7 +146,7 @@ def ask_registry(cluster: ClusterReading) -> Iterator[PartStatus]:
         yield PartStatus("registry", severity, mask(error.message), {host: state})
         return
     if refuses_writes:
-        summary = f"answers at {site.registry_address}, but is read-only: {MAKE_WRITABLE}"
+        summary = f"answers at {site.registry_address}, but is read-only"
         yield PartStatus("registry", Severity.WARNING, summary, {host: "read-only"})
     else:
         yield PartStatus("registry", Severity.OK, f"answers at {site.registry_address}", {host: "running"})
@@ -142,9 +154,9 @@ def ask_registry(cluster: ClusterReading) -> Iterator[PartStatus]:
 
 def zookeeper_status(ensemble: Ensemble) -> PartStatus:
     """Judge the ensemble by what its members report."""
-    serving = sum(voter.mode in ("leader", "follower", "standalone") for voter in ensemble.voters)
     modes = {member.host: member.mode for member in ensemble.members}
     healthy = ("leader", "follower", "observer") if len(modes) > 1 else ("standalone",)
+    serving = sum(voter.mode in healthy for voter in ensemble.voters)
     count = f"{serving} of {plural(len(ensemble.voters), 'voter')}, quorum {ensemble.majority}"
     causes = {member.host: member.problem for member in ensemble.members if member.silent}
     if not ensemble.leaders:  # a member that serves has a leader, whose port a firewall may hide

@@ -12,7 +12,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook.causes import Area, ClusterReading, question
 from runbook.causes.gaps import Obstacle, note
 from runbook.errors import UnexpectedAnswer
-from runbook.services.zookeeper.checks import Ensemble
+from runbook.services.zookeeper.checks import ComparedData, Ensemble
 from runbook.services.zookeeper.client import four_letter_word, parse_mntr
 
 
@@ -24,6 +24,21 @@ def ensemble(cluster: ClusterReading) -> Ensemble:
         is_hidden = member in asked.unknown and not member.silent
         note(Area.ZOOKEEPER, member.host, member.error, Obstacle.HIDDEN_PORT if is_hidden else None)
     return asked
+
+
+@question
+def divergence(cluster: ClusterReading) -> str:
+    """Return how the data of the members differ, by the check of chapter 1; empty if they do not. Raises ServiceError.
+
+    Only an ensemble whose members all serve is compared.
+    """
+    asked = ensemble(cluster)
+    if len(asked.members) == 1 or not asked.is_joined:
+        return ""
+    compared = ComparedData.ask(cluster.site)
+    if compared.different and compared.ensemble.is_joined:  # a member may have left meanwhile
+        return compared.evidence
+    return ""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,8 @@ from runbook.causes import ClusterReading
 from runbook.causes.rule import Rule
 from runbook.facts import HostFacts, Unknown
 from runbook.findings import Finding
-from runbook.services.common.rules.guarded import refused_start
+from runbook.services.common.rules.guarded import refused_apply, refused_start
+from runbook.services.zookeeper.questions import divergence
 from runbook.site import Site
 from tests.support.models.host import ModelHost
 
@@ -34,6 +35,8 @@ class ModelCluster(ClusterReading):
         self.models = dict(hosts or {})
         self.given = {asked.__wrapped__: answer for asked, answer in (answers or {}).items()}
         self.given.setdefault(refused_start.__wrapped__, None)  # the guards of the chapters allow each start
+        self.given.setdefault(refused_apply.__wrapped__, None)
+        self.given.setdefault(divergence.__wrapped__, "")
         self.derived = {asked.__wrapped__ for asked in derived}
 
     def host(self, name: str) -> HostFacts:

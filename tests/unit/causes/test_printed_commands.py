@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from runbook.causes import logged
-from runbook.causes.catalogue import causes_of
+from runbook.causes.catalogue import causes_of, chapter_guards
 from runbook.causes.cause import in_general
 from runbook.causes.commands import for_platform, without_systemd
 from runbook.errors import NoLeader
@@ -23,14 +23,16 @@ from runbook.facts.system import HostPlatform
 from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.services.common.rules import starting
-from runbook.services.common.rules.daemon import HostDaemon
+from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
 from runbook.services.common.rules.docker_restart import with_restart
-from runbook.services.common.rules.guarded import refused_start
+from runbook.services.common.rules.guarded import refused_apply, refused_start
+from runbook.services.docker.chapter import DockerHosts
 from runbook.services.docker.rules.network import CHAINS_GONE
 from runbook.services.docker.rules.published import blocked
 from runbook.services.marathon import task_failures
 from runbook.services.marathon.daemon import restore_guard
 from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.mesos.master.guards import MasterGuard
 from runbook.services.mesos.rules.daemons import MasterDaemon
 from runbook.services.mesos.steps import UpgradeOrder
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
@@ -161,6 +163,48 @@ def test_no_start_is_printed_that_cannot_be_checked(kind: type[HostDaemon], host
     (finding,) = cluster.found(starting.down(kind), "node1")
     assert reason in finding.hint
     assert finding.command.startswith(("docker ps", "runbook plan"))
+
+
+# applies
+
+APPLY = Finding("node1", "a cause", "", "a hint", command="runbook apply SITE --chapters 2 --hosts node1")
+
+
+def test_each_chapter_of_a_daemon_judges_the_applies_of_findings() -> None:
+    assert sorted(chapter_guards()) == ["1", "2", "3", "4", "5"]
+    assert DockerDaemon.chapter == DockerHosts.number
+
+
+@pytest.mark.parametrize(
+    ("spared", "is_alone", "is_offered"),
+    [
+        (CheckOutcome(True, ""), True, True),
+        (CheckOutcome(False, "no quorum", hint="start node2"), True, False),
+        (CheckOutcome(False, "no quorum", hint="start node2"), False, True),  # that apply starts node2 first
+        (CheckOutcome(False, "no quorum", hint="start node2", final=True), False, False),
+    ],
+)
+def test_an_apply_is_not_withheld_for_what_it_repairs(
+    spared: CheckOutcome, is_alone: bool, is_offered: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = install_mesos(ModelHost(), "mesos-master", {"quorum": "1", "work_dir": "/w"})
+    on_models(monkeypatch, lambda _: host)
+    monkeypatch.setattr(UpgradeOrder, "_may_start", lambda *_: CheckOutcome(True, ""))
+    monkeypatch.setattr(MasterGuard, "_can_spare", lambda *_: spared)
+    with ModelCluster(SITE, {"node1": host}, derived=(refused_apply,), patience=None) as cluster:
+        finding = MasterDaemon.unless_refused(cluster, APPLY, "node1", is_alone)
+    if is_offered:
+        assert finding == APPLY
+    else:
+        assert (finding.command, finding.hint.endswith("refused: no quorum; start node2")) == ("", True)
+
+
+@pytest.mark.parametrize(
+    ("host", "reason"), [(contained("mesos-master", "box"), "in a container"), (ModelHost(platform=UPSTART), "by hand")]
+)
+def test_no_apply_is_offered_for_a_daemon_that_no_chapter_changes(host: ModelHost, reason: str) -> None:
+    finding = MasterDaemon.unless_refused(ModelCluster(SITE, {"node1": host}), APPLY, "node1", True)
+    assert (finding.command, reason in finding.hint) == ("", True)
 
 
 # evidence

@@ -60,7 +60,7 @@ Node count: 9
     [
         ("follower leader follower", OK, "node2 leads; 3 of 3 voters, quorum 2"),
         ("follower leader -", WARNING, "node2 leads; 2 of 3 voters, quorum 2; node3: no answer"),
-        ("standalone leader follower", WARNING, "node1: standalone"),
+        ("standalone leader follower", WARNING, "2 of 3 voters, quorum 2; node1: standalone"),
         ("- - -", PROBLEM, "no leader; 0 of 3 voters"),
         ("leader leader follower", PROBLEM, "node1 and node2 lead"),
         ("standalone", OK, "node1 leads; 1 of 1 voter"),
@@ -255,3 +255,9 @@ def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_d
 )
 def test_a_marathon_that_answers_needs_its_framework(listed: list[Any], completed: list[Any], problem: str) -> None:
     assert framework_problem("F", ClusterState.of({"frameworks": listed, "completed_frameworks": completed})) == problem
+
+
+def test_a_site_without_a_service_gets_a_reason() -> None:
+    text = "name: test\nhosts: [{name: node1, address: 127.0.0.1, roles: [docker]}]"
+    status = ClusterStatus.ask(Site.parse(text, Path("site.yml")), explain=True)
+    assert (status.state, "no host has a role" in status.not_seen[0]) == (Severity.UNKNOWN, True)

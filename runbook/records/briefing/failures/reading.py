@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 
 from runbook import outcomes
 from runbook._util.numbering import is_chapter_number
@@ -182,7 +183,17 @@ def _findings(record: ShownRecord, chapter: ChapterHistory, section: SectionHist
     for result in record.history.results:
         if (result["chapter"], result["title"]) == (chapter.number, "Causes"):
             rows += result["rows"]
-    return [Finding(**{**row, "involves": tuple(row.get("involves", ()))}) for row in rows]
+    findings = [Finding(**{**row, "involves": tuple(row.get("involves", ()))}) for row in rows]
+    if section.mode is Mode.APPLY:
+        return [_without_repetition(finding, chapter) for finding in findings]
+    return findings
+
+
+def _without_repetition(finding: Finding, chapter: ChapterHistory) -> Finding:
+    """Drop a next command that applies the chapter that has just failed. The briefing's last lines tell the way on."""
+    if re.match(rf"runbook apply .* --chapters {re.escape(chapter.number)}( |$)", finding.command):
+        return replace(finding, command="")
+    return finding
 
 
 def _with_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:

@@ -24,4 +24,4 @@ def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> Ch
     changes = {step.label: plan_alone(step, facts) for step in settings}
     missing = [label for label, change in changes.items() if change is not None and not change.kept]
     text = f"not as in the parameters: {', '.join(missing)}" if missing else "its files are as in the parameters"
-    return CheckOutcome(not missing, text, hint=hint, final=True)
+    return CheckOutcome(not missing, text, hint=hint, final=True, left_to_chapter=True)

@@ -23,10 +23,12 @@ from runbook.facts.processes import ProcessDetails, Processes
 from runbook.facts.system import Clock, Platform, SupportLevel
 from runbook.facts.units import Enablement, Unit, UnitState
 from runbook.findings import Finding
-from runbook.remote.engine.guarding import daemon_support
+from runbook.remote.checks import CheckOutcome
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.guarding import daemon_support, unchangeable
 from runbook.secrets import mask
-from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
-from runbook.services.common.rules.guarded import refused_start
+from runbook.services.common.daemon.containers import BY_HAND, DaemonContainer, daemon_containers
+from runbook.services.common.rules.guarded import refused_apply, refused_start, without_apply
 from runbook.site import Role, Site
 from runbook.steps.services import Guard
 
@@ -204,6 +206,35 @@ class HostDaemon:
         """Return the guard of the step with which its chapter starts it; None if that has none."""
         return None
 
+    def change_by_chapter(self) -> Change:
+        """Return the start or the restart with which its chapter would repair it."""
+        action = "start" if self.process is None else "restart"
+        return Change(action, actions=(action,))
+
+    @classmethod
+    def unless_refused(cls, cluster: ClusterReading, finding: Finding, host: str, is_alone: bool) -> Finding:
+        """Return a finding that offers an apply of its chapter; without that command if the chapter would refuse it.
+
+        `is_alone`: the apply selects only `host`. If the guard cannot be asked, the apply stays: it asks again itself.
+        """
+        if not any(member.name == host and not member.read_only for member in cluster.site.having(cls.role)):
+            return finding
+        try:
+            refusal = cls(cluster, cluster.host(host))._refusal_of_apply(is_alone)
+        except RunbookError:
+            return finding
+        return finding if refusal is None else without_apply(finding, refusal)
+
+    def _refusal_of_apply(self, is_alone: bool) -> CheckOutcome | None:
+        if self.container:
+            return CheckOutcome(False, "the runbook does not change a daemon in a container", hint=BY_HAND)
+        support = daemon_support(self.site, self.site.host(self.host.name), self.host)
+        if support.level < SupportLevel.CHANGE:
+            return CheckOutcome(False, f"the runbook {unchangeable(support)}", hint="make the change by hand")
+        if not self.is_installed:  # the guard judges what the chapter has yet to install
+            return None
+        return refused_apply(self.cluster, type(self), self.host.name, is_alone)
+
     def require_former_state(self) -> None:
         """Raise RunbookError unless a start only resumes its work. Unlike a chapter, a hint founds no new cluster."""
 
@@ -297,7 +328,7 @@ class HostDaemon:
 class DockerDaemon(HostDaemon):
     """Docker's daemon."""
 
-    role, area, name, chapter = "docker", Area.DOCKER, "docker", "3"
+    role, area, name, chapter = "docker", Area.DOCKER, "docker", "5"
 
 
 D = TypeVar("D", bound=HostDaemon)

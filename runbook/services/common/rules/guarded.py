@@ -1,4 +1,4 @@
-"""Ask the guard of a chapter's step whether a daemon may start, before a finding prints that start."""
+"""Ask the guard of a chapter's step before a finding prints a start, or an apply of that chapter."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextvars import copy_context
+from dataclasses import replace
 from typing import Protocol
 
 from runbook.causes import ClusterReading, question
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
+from runbook.findings import Finding
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
+from runbook.secrets import mask
 from runbook.steps.services import Guard
 
 _READS = 3
@@ -24,6 +27,9 @@ class HasGuard(Protocol):
 
     def guard(self) -> Guard | None:
         """Return the guard of the step that starts it."""
+
+    def change_by_chapter(self) -> Change:
+        """Return the start or the restart with which its chapter would repair it."""
 
 
 @question
@@ -43,13 +49,42 @@ def refused_start(
         outcomes = (precondition.probe() for precondition in guard(host, start))
         return next((outcome for outcome in outcomes if not outcome.holds), None)
 
+    return _in_time(cluster, evaluate)
+
+
+@question
+def refused_apply(
+    cluster: ClusterReading, kind: Callable[[ClusterReading, HostFacts], HasGuard], host: str, is_alone: bool
+) -> CheckOutcome | None:
+    """Return the first precondition at which an apply would end; None if there is none. Raises RunbookError.
+
+    `is_alone`: the apply selects only this host. Otherwise it may repair the others first, so only a final outcome
+    counts.
+    """
+
+    def evaluate() -> CheckOutcome | None:
+        daemon = kind(cluster, cluster.host(host))
+        guard = daemon.guard()
+        if guard is None:
+            return None
+        outcomes = (precondition.probe() for precondition in guard(host, daemon.change_by_chapter()))
+        refusals = (outcome for outcome in outcomes if not (outcome.holds or outcome.left_to_chapter))
+        return next((outcome for outcome in refusals if is_alone or outcome.final), None)
+
+    return _in_time(cluster, evaluate)
+
+
+def without_apply(finding: Finding, refusal: CheckOutcome) -> Finding:
+    """Return a finding without its command, an apply that would be refused. The hint gets the chapter's way out."""
+    reason = mask(" ".join("; ".join(filter(None, [refusal.text, refusal.hint])).split()))
+    return replace(finding, hint=f"{finding.hint}. For now, `{finding.command}` would be refused: {reason}", command="")
+
+
+def _in_time(cluster: ClusterReading, evaluate: Callable[[], CheckOutcome | None]) -> CheckOutcome | None:
+    """Give up on a guard that waits for an election or for a silent host. It only reads, so it may be left behind."""
     if cluster.patience is None:
         return evaluate()
-    return _within(_READS * cluster.patience, evaluate)
-
-
-def _within(seconds: float, evaluate: Callable[[], CheckOutcome | None]) -> CheckOutcome | None:
-    """Give up on a guard that waits for an election or for a silent host. It only reads, so it may be left behind."""
+    seconds = _READS * cluster.patience
     result: Future[CheckOutcome | None] = Future()
 
     def run() -> None:

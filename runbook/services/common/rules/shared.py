@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.causes.rule import Rule
+from runbook.causes.rule import ChapterGuard, Rule
 from runbook.services.common.rules import limits, network, ports, starting
 from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
 
@@ -14,5 +14,11 @@ def rules_of(kind: type[HostDaemon]) -> tuple[Rule, ...]:
     return tuple(make(kind) for make in makers)
 
 
+def guards_of(*kinds: type[HostDaemon]) -> dict[str, ChapterGuard]:
+    """Return what judges the applies that findings offer for these kinds of daemons, by chapter."""
+    return {kind.chapter: kind.unless_refused for kind in kinds}
+
+
 RULES = rules_of(DockerDaemon)
 """Those of the other daemons are in their own packages, with the guards of their starts."""
+GUARDS = guards_of(DockerDaemon)

@@ -71,7 +71,8 @@ _BY_SHORTAGE = {
     Shortage.CONSTRAINT: _waits(
         "constraint-unmet",
         "a constraint allows no further instance",
-        "relax the constraint of {app}, or reduce the number of its instances",
+        "relax the constraint of {app}, or reduce the number of its instances; if the tasks that a deployment is to "
+        "replace are in the way, lower its upgradeStrategy.minimumHealthCapacity",
         "d2iq-archive/marathon#1425",
     ),
     Shortage.AMOUNT: _waits(

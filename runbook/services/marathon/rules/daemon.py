@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from runbook.causes import Area, KnownCause
 from runbook.services.common.rules.daemon import HostDaemon
-from runbook.services.common.rules.shared import rules_of
+from runbook.services.common.rules.shared import guards_of, rules_of
 from runbook.services.marathon.daemon import restore_guard, steps
 from runbook.steps.services import Guard
 
@@ -39,3 +39,4 @@ class MarathonDaemon(HostDaemon):
 
 
 RULES = rules_of(MarathonDaemon)
+GUARDS = guards_of(MarathonDaemon)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from runbook.causes import Area
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.rules.daemon import HostDaemon
-from runbook.services.common.rules.shared import rules_of
+from runbook.services.common.rules.shared import guards_of, rules_of
 from runbook.services.mesos.flags import MASTER, directories
 from runbook.services.mesos.master.checks import has_replica
 from runbook.services.mesos.master.steps import master_service
@@ -27,7 +27,9 @@ class MasterDaemon(HostDaemon):
         return (self.site.mesos.master.port,)
 
     def guard(self) -> Guard | None:
-        return master_service(self.cluster.site, hosts=self.cluster.hosts, host=self.site.host(self.host.name)).guard
+        # `leaderless` counts only while no master leads, and then a chapter that began now would set it too.
+        host = self.site.host(self.host.name)
+        return master_service(self.cluster.site, hosts=self.cluster.hosts, leaderless=True, host=host).guard
 
     def require_former_state(self) -> None:
         (work_dir,) = directories(self.site, MASTER, "work_dir").on(self.host)
@@ -71,3 +73,4 @@ class SlaveDaemon(HostDaemon):
 
 
 RULES = (*rules_of(MasterDaemon), *rules_of(SlaveDaemon))
+GUARDS = guards_of(MasterDaemon, SlaveDaemon)

@@ -6,14 +6,18 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from runbook.causes import Area, ClusterReading, KnownCause, host_rule
+from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import PathStatus
 from runbook.facts.names import Interfaces, resolved_names
 from runbook.findings import Finding
+from runbook.remote.checks import CheckOutcome
 from runbook.services.common.daemon.flag_source import ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.zk_url import DIGEST, ZkUrl
+from runbook.services.common.daemon.znodes import ZnodeFlag
 from runbook.services.common.machines import is_bridge
+from runbook.services.common.rules.guarded import without_apply
 from runbook.services.mesos.flags import MASTER, SLAVE, containerizers_of, flag_source, runs_docker
 from runbook.services.mesos.log_causes import apply
 from runbook.site import Site
@@ -117,7 +121,12 @@ def other_znode(
     if url.path == desired.path and _shares_a_member(host, url, desired):
         return
     finding = OTHER_ZNODE.finding(host.name, f"{flags.source.unit}: {flag}, expected {expected}", chapter=chapter)
-    yield unless_kept(cluster.site, flags, name, finding)
+    finding = unless_kept(cluster.site, flags, name, finding)
+    try:
+        ZnodeFlag(flags, name, expected).require_same(changes=True)
+    except StepFailed as error:
+        finding = without_apply(finding, CheckOutcome.of_error(error))
+    yield finding
 
 
 def _shares_a_member(host: HostFacts, url: ZkUrl, desired: ZkUrl) -> bool:

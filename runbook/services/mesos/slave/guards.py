@@ -62,15 +62,15 @@ class SlaveGuard:
             if latest_path(forecast.work_dir) in pending_paths(change):
                 return CheckOutcome(True, "its registration is removed first")
             text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
-            return CheckOutcome(False, text, hint=ask_for_reset, final=True)
+            return CheckOutcome(False, text, hint=ask_for_reset, final=True, left_to_chapter=True)
         if forecast.abandons_tasks and RESET not in change.gates:
             text = f"{latest_path(forecast.work_dir)} is missing: {describe_loss(forecast.tasks, forecast.executors)}"
-            return CheckOutcome(False, text, hint=ask_for_reset, final=True)
+            return CheckOutcome(False, text, hint=ask_for_reset, final=True, left_to_chapter=True)
         interruption = forecast.interruption()
         has_task_gate = INTERRUPT in change.gates or RESET in change.gates
         if interruption and not has_task_gate:
             hint = "apply section 3.2, which asks whether these tasks may end"
-            return CheckOutcome(False, interruption, hint=hint, final=True)
+            return CheckOutcome(False, interruption, hint=hint, final=True, left_to_chapter=True)
         if self.observe is not None:
             self.observe(forecast)  # these are the tasks that must still run after the restart
         return CheckOutcome(True, "no known setting differs from its registration")

@@ -18,9 +18,10 @@ from runbook.facts.system import Platform
 from runbook.facts.units import Unit
 from runbook.facts.users import reader_name
 from runbook.findings import Finding, Severity
+from runbook.remote.engine.change import Change
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.log import recent_lines
-from runbook.services.zookeeper.config import pid_file
+from runbook.services.zookeeper.config import myid_path, pid_file, zoo_cfg_path
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.member import HostMember, boot_starters, unit_of
 from runbook.services.zookeeper.questions import ensemble
@@ -135,6 +136,12 @@ class ZooKeeperDaemon(HostDaemon):
 
     def guard(self) -> Guard:
         return MemberGuard(self.cluster.site, self.cluster.hosts)
+
+    def change_by_chapter(self) -> Change:
+        written = "\n".join([myid_path(self.site), zoo_cfg_path(self.site)])
+        if self.process is None:
+            return Change("start", observed=written, actions=("start",))
+        return Change("restart", observed=written, actions=("stop", "start"))
 
     def require_former_state(self) -> None:
         report = self.report

@@ -224,7 +224,7 @@ NOT_STARTING: tuple[KnownCause, ...] = (
     ),
     _logged(
         "port-was-taken",
-        r"Address already in use",
+        r"Address already in use|BindException: (?!Cannot assign|Permission denied)",  # Java translates the message
         "another process used its port when it started",
         "the port is free now: start the member again",
         command=ROLLOUT,

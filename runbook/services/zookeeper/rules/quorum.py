@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from runbook._util.wording import plural
 from runbook.causes import Area, Basis, ClusterReading, Kind, KnownCause, cluster_rule, host_rule
+from runbook.causes.rule import CannotTell
 from runbook.facts import HostFacts
 from runbook.findings import Finding
 from runbook.services.common.rules import network
-from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
-from runbook.services.zookeeper.questions import ensemble
+from runbook.services.zookeeper.checks import DIVERGED_HINT, Ensemble, EnsembleMember
+from runbook.services.zookeeper.questions import divergence, ensemble
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 
 _SOURCE = "ZooKeeper's Administrator's Guide of 3.4.6, Clustered Setup"
@@ -37,7 +39,7 @@ SEVERAL_LEADERS = KnownCause(
 STANDALONE = KnownCause(
     "zookeeper.standalone",
     "the member runs alone, and gives its clients other data than the ensemble",
-    hint="it was started without server lines: let chapter 1 restart it, which loses what was written to it alone",
+    hint="it was started without server lines: let chapter 1 restart it as a member",
     command="runbook apply SITE --chapters 1 --hosts {host}",
     source="ZooKeeper 3.4.6, QuorumPeerMain.java",
     kind=Kind.EFFECT,
@@ -52,11 +54,12 @@ NOT_SERVING = KnownCause(
 )
 OUT_OF_SYNC = KnownCause(
     "zookeeper.out-of-sync",
-    "the leader's followers are not those that serve",
+    "the members are not in sync",
     hint="look again in 20 s; if it lasts, check the load and the disks of the members, and for a former member",
     command=_VERIFY,
-    source="ZooKeeper's Administrator's Guide of 3.4.6, zk_synced_followers",
-    kind=Kind.SYMPTOM,
+    source="ZooKeeper's Administrator's Guide of 3.4.6, zk_synced_followers; the znodes that the members show",
+    kind=Kind.EFFECT,
+    basis=Basis.ANSWER,
 )
 
 
@@ -90,6 +93,15 @@ def _leadership(asked: Ensemble, *, all_serve: bool) -> Iterator[Finding]:
         yield SEVERAL_LEADERS.finding("", f"{' and '.join(names)} lead", involves=names)
     elif asked.leaders and all_serve and not (led := asked.led()).holds:
         yield OUT_OF_SYNC.finding(asked.leaders[0].host, led.text, involves=[member.host for member in asked.members])
+
+
+@cluster_rule(Area.ZOOKEEPER, "same data", OUT_OF_SYNC)
+def same_data(cluster: ClusterReading) -> Iterator[Finding]:
+    """Find members that serve under one leader, but with different data, as after one of them ran alone."""
+    if not ensemble(cluster).is_joined:
+        raise CannotTell
+    if evidence := divergence(cluster):
+        yield replace(OUT_OF_SYNC.finding("", evidence), hint=DIVERGED_HINT)
 
 
 @host_rule(Area.ZOOKEEPER, "ports between members", *network.CAUSES)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from runbook.services.common.rules.shared import rules_of
+from runbook.services.common.rules.shared import guards_of, rules_of
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
 
 RULES = rules_of(ZooKeeperDaemon)
+GUARDS = guards_of(ZooKeeperDaemon)

@@ -112,7 +112,7 @@ def _connect(recording: ClusterRecording, address: str, number: int, timeout: fl
 
 
 class _ReplayedKazoo:
-    stop = close = _ignore
+    stop = close = sync = _ignore
 
     def __init__(self, znodes: dict[str, Znode]) -> None:
         self._znodes = znodes

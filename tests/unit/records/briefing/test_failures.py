@@ -156,6 +156,14 @@ def test_parameter_replaces_the_advice_to_edit_the_host():
     assert "✗ node2: disk full" in briefed(entries, verbose=True)
 
 
+@pytest.mark.parametrize(("chapter", "is_offered"), [("5", False), ("1", True)])
+def test_a_failed_apply_is_not_offered_as_the_next_command(chapter, is_offered):
+    command = f"runbook apply mine.yml --chapters {chapter} --hosts node1"
+    findings = Findings("x", (Finding("node1", "a cause", "seen", "repair it", command=command),))
+    error = DeploymentFailed("refused", "decide first", result=findings)
+    assert (f"  next: {command}" in briefed(section(error, step("node1", "refused")))) == is_offered
+
+
 def test_failed_deployment_has_its_findings_once():
     findings = Findings("/web", (Finding("/web", "no slave has room", "it needs 99 cpus", "ask for less"),))
     error = DeploymentFailed(f"not ended\n{findings}", "roll it back", result=findings)

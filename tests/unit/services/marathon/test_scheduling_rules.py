@@ -679,10 +679,13 @@ def test_a_start_that_the_runbook_has_blocked_stays_blocked(path: str, name: str
 
 
 @pytest.mark.parametrize(("program", "flag"), [("mesos-master", "zk"), ("mesos-slave", "master")])
-def test_only_its_chapter_moves_a_daemon_from_another_znode_and_with_a_warning(program: str, flag: str) -> None:
-    host = start(install_mesos(networked(ModelHost()), program, {flag: "zk://zk2:2181/other"}), program)
+@pytest.mark.parametrize("runs", [True, False])
+def test_only_its_chapter_moves_a_stopped_daemon_from_another_znode(program: str, flag: str, runs: bool) -> None:
+    host = install_mesos(networked(ModelHost()), program, {flag: "zk://zk2:2181/other"})
+    if runs:
+        host = start(host, program)
     election = Election(tuple(MasterRecord(number, LEADER.address, "node1:5050") for number in (1, 2)))
     rule = settings.of_master if flag == "zk" else settings.of_slave
     finding, *_ = model(three(), [], {mesos.election: election}, node1=host).found(rule, "node1")
-    assert finding.command.startswith("runbook apply")
+    assert (finding.command.startswith("runbook apply"), "would be refused" in finding.hint) == (not runs, runs)
     assert "are lost" in finding.hint

@@ -29,11 +29,11 @@ from runbook.facts.reaching import ConnectionFault
 from runbook.facts.system import ProgramPath, SystemName, Uname
 from runbook.facts.users import DeniedPaths
 from runbook.findings import Finding, Severity
-from runbook.services.common.rules.guarded import refused_start
+from runbook.services.common.rules.guarded import refused_apply, refused_start
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember
 from runbook.services.zookeeper.client import parse_srvr
 from runbook.services.zookeeper.config import PROCESS, server_lines
-from runbook.services.zookeeper.questions import ensemble, member_loads
+from runbook.services.zookeeper.questions import divergence, ensemble, member_loads
 from runbook.services.zookeeper.report import complaints as complaints_in
 from runbook.services.zookeeper.rules import configuration, data, process
 from tests.support.hosts.local import PRESENT, LocalHost
@@ -705,6 +705,47 @@ def test_a_member_that_would_serve_standalone_is_not_started(member: Member, gua
     stopped = guarded(member.with_cfg(f"dataDir={member.data}\nclientPort=2181\n"))["daemon.stopped"]
     assert "differs from the parameters in server.1" in stopped.hint
     assert stopped.command.startswith("runbook plan")
+
+
+@pytest.mark.parametrize(
+    ("modes", "znodes", "refusal"),
+    [
+        ("leader follower standalone", 100, "move version-2 away"),
+        ("leader follower standalone", 4, ""),
+        ("leader follower follower", 100, ""),
+        ("leader - follower", 100, "quorum needs 2"),
+    ],
+)
+def test_no_apply_is_offered_that_the_guard_refuses(
+    member: Member, modes: str, znodes: int, refusal: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    serving = {name: mode for name, mode in zip(ALL, modes.split(), strict=True) if mode != "-"}
+    *others, third = reported(serving).members
+    asked = Ensemble((*others, replace(third, stats=replace(third.stats, znodes=znodes))))
+    host = member.with_cfg(f"dataDir={member.data}\nclientPort=2181\n", runs="7", pidfile="7")
+    with member.cluster(host, serving) as cluster:
+        cluster.patience, cluster.derived = None, {refused_apply.__wrapped__}
+        on_models(monkeypatch, cluster.models.get)
+        monkeypatch.setattr(Ensemble, "ask", lambda *_: asked)
+        findings = [item for item in find_causes(cluster, [Area.ZOOKEEPER], ["node3"]) if "chapter 1" in item.hint]
+    assert findings
+    for finding in findings:
+        assert (finding.command.startswith("runbook apply"), refusal in finding.hint) == (not refusal, True)
+
+
+def test_diverged_members_are_a_cause(member: Member) -> None:
+    modes = {"node1": "leader", "node2": "follower", "node3": "follower"}
+    cluster = member.cluster(member.running(), modes, member.running())
+    cluster.given[divergence.__wrapped__] = "/mesos differ between members"
+    diagnosis = find_causes(cluster, [Area.ZOOKEEPER], ["node3"])
+    (finding,) = diagnosis
+    assert (finding.id, finding.subject, diagnosis.has_cause) == ("zookeeper.out-of-sync", "", True)
+    assert "move version-2 aside" in finding.hint
+
+
+def test_a_taken_port_is_recognised_in_any_language(member: Member) -> None:
+    finding = member.finding(member.changed(complaint="java.net.BindException: 地址已在使用"), *QUORUM)
+    assert finding.id == "zookeeper.port-was-taken"
 
 
 def test_the_hint_for_a_stale_epoch_names_each_directory_once(member: Member) -> None:
