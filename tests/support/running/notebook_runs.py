@@ -131,6 +131,8 @@ def kernel_environment(directory: Path) -> Iterator[pytest.MonkeyPatch]:
         patch.setenv("PYTHONPATH", str(FIXTURES), prepend=os.pathsep)
         patch.setenv("RUNBOOK_LOCKS", str(directory))
         patch.setenv("PRACTICE_SECRET", "a-secret-for-a-cell")  # site.yml refers to it
+        for name in ("RUNBOOK_MYSQL_PASSWORD", "RUNBOOK_MYSQL_ROOT_PASSWORD"):  # a seventh notebook is chapter 6
+            patch.setenv(name, "a-secret-for-a-cell")
         patch.setattr(fork_server, "started", lambda *_, **__: nullcontext(shared_server()))
         yield patch
 

@@ -4,4 +4,4 @@ hosts:
     address: 127.0.0.1
     roles: [zookeeper]
 zookeeper: {allow_even: true, client_port: 9}
-mysql: {password: "env:PRACTICE_SECRET", root_password: "env:PRACTICE_SECRET"}
+apps: {keeper: {cmd: sleep 9, env: {PASSWORD: {secret: "env:PRACTICE_SECRET"}}}}
