@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -84,7 +85,8 @@ def test_status_and_the_daily_check_notice_a_read_only_registry(binary: Path, tm
     if read_only:
         assert (status.exit_status, part.members) == (3, {"node1": "read-only"})
         assert [finding.cause for finding in findings] == ["the registry is read-only"]
-        assert all("runbook apply " in text and "--chapters 7" in text for text in (part.summary, findings[0].command))
+        assert part.summary.endswith("but is read-only")
+        assert re.match("runbook apply .* --chapters 7", findings[0].command)
     else:
         assert (status.exit_status, findings) == (0, [])
     assert not registry.storage.exists()
