@@ -99,8 +99,9 @@ class HeldEvents:
 
 
 class NoteLevel(StrEnum):
-    """How the end of a run shows a note: marked with ⚠, plainly, or only with `--verbose`."""
+    """How the end of a run shows a note: before all else, marked with ⚠, plainly, or only with `--verbose`."""
 
+    UNFINISHED = "unfinished"
     WARNING = "warning"
     NOTE = "note"
     DETAIL = "detail"
@@ -139,7 +140,7 @@ class Note(str):
     @property
     def marked(self) -> str:
         """The text, after ⚠ if it is a warning."""
-        return f"⚠ {self}" if self.level is NoteLevel.WARNING else str(self)
+        return f"⚠ {self}" if self.level in (NoteLevel.WARNING, NoteLevel.UNFINISHED) else str(self)
 
     def event(self) -> Event:
         """Return it as an event, without the fields that have their defaults."""

@@ -229,14 +229,16 @@ class History:
         return any(restart["failed"] is not None for entry in self.undo_log.values() for restart in entry["restarts"])
 
     def _open_restarts(self) -> list[str]:
-        """Return a line for each restart that only this record can still roll back."""
+        """Return a line for each restart that has begun, and has not ended."""
         lines = []
         for host, entry in self.undo_log.items():
             for restart in entry["restarts"]:
+                if not restart.get("has_begun", True):  # the journals of 0.5.0 have no others
+                    continue
                 if restart["failed"] is not None:
-                    lines.append(f"{host}: the rollback of {restart['label']} is not finished; --resume completes it")
+                    lines.append(f"{host}: the rollback of {restart['label']} is not finished; the next apply ends it")
                 elif restart["former"]["instance"] and not restart["irreversible"]:
-                    lines.append(f"{host}: {restart['label']} is not known to be back; if not, --resume rolls it back")
+                    lines.append(f"{host}: {restart['label']} is not known to be back; the next apply checks that")
         return lines
 
     @property

@@ -26,7 +26,7 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
         refuses_read_only=chapter.is_operation,  # an operation must not do a part of its work
         choices=chapter.choices,
         rolls_back=terms.rolls_back,
-        undo=UndoLog(lambda: record.history_of(chapter.directory).undo_log),
+        undo=UndoLog(lambda: record.history_of(chapter.directory).undo_log, announces=True),
     )
 
 

@@ -17,12 +17,24 @@ from runbook.running.protocol import Runnable
 REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
 
 
-def summarize(chapter: Runnable, scope: Scope, started: Sequence[SectionHistory], not_run: list[str] | None) -> Summary:
-    """Return the summary of a chapter. Of a section that was `started` several times, the last run counts."""
+def summarize(
+    chapter: Runnable,
+    scope: Scope,
+    started: Sequence[SectionHistory],
+    not_run: list[str] | None,
+    undone: Sequence[str] = (),
+) -> Summary:
+    """Return the summary of a chapter. Of a section that was `started` several times, the last run counts.
+
+    `undone` are the sections that have not run again since a rollback. The chapter cannot pass with them.
+    """
     sections = last_runs(started)
     initial = scope.outcome if chapter.ends_with_error else Outcome.OK  # a page need not run any action
     outcome = outcomes.of_chapter((initial, *(section.outcome for section in sections)))
     history = ChapterHistory(chapter.number, chapter.title, chapter.mode, outcome, sections=sections, not_run=not_run)
+    if undone and not outcome.is_failure:
+        history.outcome = Outcome.FAILED
+        history.reason = f"a rollback has taken changes back: run {', '.join(undone)} again, in this order"
     summary = Summary(history, chapter.directory, scope.selection())
     if chapter.is_operation or scope.span is not None:  # a rollout names the read-only hosts once, at its end
         return summary

@@ -17,7 +17,7 @@ from runbook.errors import DriftFound, RecordError, RunbookError
 from runbook.facts.cache import cache
 from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
-from runbook.records.history import SectionHistory
+from runbook.records.history import SectionHistory, last_runs
 from runbook.remote.modes import Mode
 from runbook.running.protocol import Runnable
 
@@ -39,6 +39,7 @@ class SectionLog:
         self._chapter = chapter
         self._began = 0.0
         self._adding = threading.Lock()
+        self._before_rollback: list[SectionHistory] = []
 
     def refuse_nesting(self, number: str) -> None:
         """Raise ChapterMisused if section `number` would start inside another one."""
@@ -72,6 +73,22 @@ class SectionLog:
         """Add an event to a section. Hosts emit theirs from several threads."""
         with self._adding:
             section.add(event)
+
+    def note_rollback(self) -> None:
+        """Note that a rollback may take back what the sections so far have changed."""
+        self._before_rollback = list(self.started)
+
+    def undone(self) -> list[str]:
+        """Return the numbers of the sections that are due again after a rollback, in order.
+
+        These are the ones that began a change before it. They must run again in their order: a file, then its restart.
+        """
+        earlier = self._before_rollback
+        due = last_runs(section for section in earlier if section.begun)
+        for section in self.started[len(earlier) :]:
+            if due and section.repeats(due[0]):
+                del due[0]
+        return list(dict.fromkeys(section.number for section in due))
 
     def _start(self, section: SectionHistory) -> None:
         is_rerun = any(earlier.number == section.number and earlier.call == section.call for earlier in self.started)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import ClassVar
@@ -89,6 +89,13 @@ def started_at(host: HostFacts, process: HostProcess) -> float:
     return latest
 
 
+def _edited_since(name: str, host: HostFacts, started: float, path: str) -> dict[str, bool]:
+    """Return `Restartable.drift_in` of a daemon that does not show its settings: the time of a newer file."""
+    if not newer(name, host, started, frozenset(), [path]):
+        return {}
+    return {f"modified at {host.need(PathStatus(path)).modified}": False}
+
+
 def _outdated(files: Sequence[str]) -> tuple[str, str]:
     return f"older than {', '.join(files)}", "current"
 
@@ -131,6 +138,10 @@ class _Guarded(FactStateStep, DaemonStep, Restartable):
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.guard(host, change) if self.guard else ()
+
+    def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
+        started = self.read_daemon(host).started
+        return _edited_since(self.label, host, started, path) if started else {}
 
     def reviewed(self, change: Change) -> Sequence[str]:
         # The diff lists the reasons for a restart, of which a plan cannot know those that earlier sections will cause.
@@ -329,7 +340,8 @@ class Service(_Guarded):
         unit = self.unit_on(host)
         instance = f"{unit.main_pid} since {unit.active_since}" if unit.active in ("active", "reloading") else ""
         settings = (*self.restart_if_newer, *self._files, *(f"{file}.d" for file in self._files))
-        return DaemonReading(instance, settings, details={"approved": self._request.plan})
+        started = self.started_on(host) or 0.0
+        return DaemonReading(instance, settings, started=started, details={"approved": self._request.plan})
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """The gate is asked again only if the consequence is no longer the one that was approved."""
@@ -534,7 +546,8 @@ class CommandService(_Guarded):
         if process is None:
             return DaemonReading("", self.restart_if_newer)
         instance = f"{process.pid} since {process.started}"
-        return DaemonReading(instance, self.restart_if_newer, details={"user": process.user})
+        started = started_at(host, process)
+        return DaemonReading(instance, self.restart_if_newer, started=started, details={"user": process.user})
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         # The script takes these variables from the process, which is no longer the former one.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from runbook.remote.engine import host_note
 from runbook.remote.engine.restarts import CallRestarts
 from runbook.remote.engine.rollback import Rollback, RollbackReport
 from runbook.remote.engine.undo_log import UndoLog
@@ -56,8 +58,14 @@ def check_taken_back(cluster: Cluster, before: Cluster) -> None:
 # what the scripts do
 
 
+def write_note(host: Host, script: str) -> None:
+    """Store the note that a script carries."""
+    (content,) = re.findall(r"(?s)<<'_END_'\n(.*)_END_", script)
+    host.kept[host_note.fact().path] = (base64.b64decode(content).decode(), 0.0)
+
+
 @contextmanager
-def keeping(host: Host, script: str) -> Iterator[None]:
+def keeping(host: Host, script: str, now: float) -> Iterator[None]:
     """Keep the files that the script of a change names, and sign them after the change."""
     files = re.findall(r"(?m)^keep_file (\S+) (\S+)", script)
     for path, directory in files:
@@ -68,7 +76,7 @@ def keeping(host: Host, script: str) -> Iterator[None]:
         yield
     finally:
         for path, directory in files:
-            host.kept[f"{directory}/after"] = (_signature(host, path), 0.0)
+            host.kept[f"{directory}/after"] = (_signature(host, path), host.modified.get(path, now))
 
 
 def _signature(host: Host, path: str) -> str:
@@ -90,4 +98,5 @@ def other_hosts_keep_the_value(patch: pytest.MonkeyPatch) -> None:
 
 def a_kill_loses_the_way_back(patch: pytest.MonkeyPatch) -> None:
     begin = UndoLog.__init__
-    patch.setattr(UndoLog, "__init__", lambda log, earlier=dict: begin(log))
+    patch.setattr(UndoLog, "__init__", lambda log, *earlier, **options: begin(log, **options))
+    patch.setattr(host_note, "read", lambda host: None)

@@ -32,7 +32,7 @@ from runbook.operations.backup import configuration
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
 from runbook.operations.drain import command
 from runbook.records import record
-from runbook.remote.engine import fetching
+from runbook.remote.engine import fetching, host_note
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE
 from runbook.remote.ssh.session import SshSession
@@ -142,6 +142,7 @@ class _Answered(Frame):
 def _shown(cluster: Cluster, host: Host) -> facts.Shown:
     """Return the state of a host, which is made once while that stays as it is."""
     key = cluster.moment, cluster.now, frozenset((*host.enabled, *host.directories, *host.data)), host.refused
+    key = *key, host.kept.get(host_note.fact().path)
     if World.shown.get(host.name, (None,))[0] != key:
         World.shown[host.name] = key, facts.shown(cluster, host)
     return World.shown[host.name][1]
@@ -151,6 +152,9 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     if batch := World.batches.get(piece.text):
         model = _shown(process.cluster, host)
         return _Answered(status=0, answers={fact: model.answer(fact) for fact in batch.facts})
+    if piece.key == host_note.KEY:
+        bad_values.write_note(host, piece.text)
+        return Frame(status=0)
     if run is None:
         return Frame(shell.answer(process.cluster, host, piece.text), status=0)
     kind, _, index = piece.key.partition("-")
@@ -158,7 +162,7 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     if kind == "probe":
         return Frame("" if piece.text == NO_PROBE else shell.probe(host, planned.step), status=0)
     try:
-        with process.acting(host.name, planned.step.label), bad_values.keeping(host, piece.text):
+        with process.acting(host.name, planned.step.label), bad_values.keeping(host, piece.text, process.cluster.now):
             shell.perform(process.cluster, host, planned.step, planned.attempted)
     except Refused as refused:
         return Frame(err=str(refused), status=1)

@@ -9,12 +9,22 @@ from runbook.records.briefing.shown import ShownRecord
 from runbook.views.lines import Line
 
 
+def unfinished(record: ShownRecord) -> Iterator[Line]:
+    """Yield the changes of other runs that this one has found unfinished on its hosts."""
+    history = record.history
+    for text in dict.fromkeys(history.notes):
+        if history.note_levels.get(text) == NoteLevel.UNFINISHED:
+            yield Line(f"⚠ {text}", style="yellow")
+
+
 def lines(record: ShownRecord) -> Iterator[Line]:
     """Yield the notes, then the warnings, each once. Details are left to `--verbose`."""
     history = record.history
     notes, warnings = [], []
     for text in dict.fromkeys(history.notes):
         level = history.note_levels.get(text)
+        if level == NoteLevel.UNFINISHED:
+            continue
         origin = "in an earlier attempt: " if text in history.earlier_notes else ""
         if level == NoteLevel.WARNING:
             warnings.append(origin + text.removeprefix("warning: "))

@@ -23,6 +23,7 @@ def briefing(record: ShownRecord) -> list[Line]:
 def _parts(record: ShownRecord) -> list[Line]:
     subject = operations if record.history.operation else changes
     return paragraphs(
+        list(notes.unfinished(record)),
         subject.lines(record),
         gates.lines(record),
         [*approvals.lines(record), *gaps.lines(record), *notes.lines(record)],

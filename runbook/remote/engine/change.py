@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.tasks import TaskListing
@@ -72,6 +72,10 @@ class Change:
     # How it is rolled back.
     irreversible: str = field(default="", repr=False, compare=False, kw_only=True)
     """Why a restart that fails after this change cannot be rolled back. A plan shows it."""
+    is_secret: bool | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """Whether the host must keep no copy of the former files. None: if the change is `irreversible`."""
+    replaces: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False, compare=False, kw_only=True)
+    """By role and name, the current value of each declared setting that the change sets or removes."""
     keeps_former: bool = field(default=False, repr=False, compare=False, kw_only=True)
     """The change replaces a daemon by a new instance, and can keep the former one for a rollback."""
     is_revocable: bool = field(default=False, repr=False, compare=False, kw_only=True)
@@ -83,6 +87,13 @@ class Change:
     def gates(self) -> tuple[str, ...]:
         """All gates that must be approved, `gate` first."""
         return tuple(dict.fromkeys(filter(None, (self.gate, *self.further_gates))))
+
+    @property
+    def keeps_copies(self) -> bool:
+        """Whether the host keeps the former files. Even without a rollback, they return if no restart follows."""
+        if self.is_secret is None:
+            return not self.irreversible
+        return not self.is_secret
 
     def with_gate(self, name: str, consequence: str = "") -> Change:
         """Return the change with one more gate, which needs an approval of its own, and with its `consequence`."""

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest, FileText, PathStatus, text_of
@@ -83,15 +83,32 @@ fi
 
 @dataclass(frozen=True)
 class KeptFile:
-    """A file that one change may alter, and the `directory` on the host that keeps its former state."""
+    """A file that one change may alter, and the `directory` on the host that keeps its former state.
+
+    drift: what the former file has that its running daemon had not loaded; None if no such daemon was known.
+    is_costly: whether one of these settings can cost tasks, data or a quorum.
+    """
 
     path: str
     directory: str
+    drift: tuple[str, ...] | None = None
+    is_costly: bool = False
 
     @classmethod
     def of(cls, path: str, record: str, key: str) -> KeptFile:
         """Return the file with a directory in the backup of a record. `key` is unique on its host."""
         return cls(path, state_path("backup", record, ".rollback", key))
+
+    @property
+    def is_well_formed(self) -> bool:
+        """Whether its paths are such as `of` returns them."""
+        is_in_backups = self.directory.startswith(state_path("backup", "")) and ".." not in self.directory.split("/")
+        return is_in_backups and self.path.startswith("/") and "\0" not in self.path + self.directory
+
+    def came_after(self, moment: float, host: HostFacts) -> bool:
+        """Return whether the change was made after a moment by the host's clock. Raises FactUnknown."""
+        signed = host.value(PathStatus(f"{self.directory}/after"))
+        return signed is not None and signed.modified > moment
 
 
 def keeping(files: Sequence[KeptFile], script: str) -> str:
@@ -117,12 +134,18 @@ def signature(host: HostFacts, path: str) -> str:
 class FormerFile(FactStep):
     """A file as it was before a change. One that someone has edited since is reported as kept.
 
-    `in_force_at`: a former file that is newer than this moment stays away, because its daemon has never run with it.
+    in_force_at: a former file that is newer than this moment stays away, because its daemon has never run with it.
+    is_drift: the former file stays away for that reason, whatever its time.
+    earlier: the changes of the path that are taken back after this one.
+    confirmed: its last change with which a daemon has come back. That content is never drift.
     The step shows no diff: it cannot know which parts of the file are secret.
     """
 
     kept: KeptFile
     in_force_at: float = math.inf
+    is_drift: bool = field(default=False, kw_only=True)
+    earlier: tuple[KeptFile, ...] = field(default=(), kw_only=True)
+    confirmed: KeptFile | None = field(default=None, kw_only=True)
 
     @property
     def label(self) -> str:
@@ -145,8 +168,7 @@ class FormerFile(FactStep):
         return f"{self.kept.directory}/{name}"
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        before = (text_of(host, self._part("before")) or "").strip()
-        after = (text_of(host, self._part("after")) or "").strip()
+        before, after = _signed(host, self.kept, "before"), _signed(host, self.kept, "after")
         if not before or before == after:  # the change did not begin, or left this file alone
             return None
         current, copy = signature(host, self.kept.path), host.value(PathStatus(self._part("copy")))
@@ -155,15 +177,26 @@ class FormerFile(FactStep):
         if _OTHER in (before, after):
             return Change("it is no plain file of settings, so it stays", kept=True, is_evaluated=False)
         if current != after:
+            if any(current == _signed(host, file, "before") for file in self.earlier):  # an earlier attempt got there
+                return None
             cause = "it was edited since this run wrote it" if after else "it is unknown who wrote it"
             former = f"the former file is {copy.path}" if copy else "it did not exist before"
             return Change(f"{cause}; {former}", kept=True)
+        is_drift = self.is_drift or (copy is not None and copy.modified > self.in_force_at)
+        proved = _signed(host, self.confirmed, "after") if self.confirmed else ""
+        if (is_drift or self.kept.drift) and current == proved:  # the change was a repair, and nothing else
+            return None
+        if is_drift and before != proved:
+            return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
         if before == NO_FILE:
             return Change("remove the file, which this run created")
-        if copy is not None and copy.modified > self.in_force_at:
-            return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
         return Change("put the former file back")
 
     def script(self, change: Change) -> str:
         path, kept = quote(self.kept.path), quote(self.kept.directory)
         return _SIGNATURE + _PUT_BACK.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC)
+
+
+def _signed(host: HostFacts, file: KeptFile, moment: str) -> str:
+    """Return the signature `before` or `after` a change; empty if the change did not get that far."""
+    return (text_of(host, f"{file.directory}/{moment}") or "").strip()

@@ -1,6 +1,14 @@
-"""The summary of a step whose plan depends on an earlier step that is not applied yet."""
+"""What a plan adds to a summary: that it depends on an earlier step, and that the change has no way back."""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
+
+from runbook.facts import HostFacts
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.life_cycle import obstacle
+from runbook.remote.engine.restartable import as_daemon
+from runbook.remote.engine.step import ANYTHING, Step
 
 _IDLE = "(currently: nothing to do)"
 
@@ -14,3 +22,23 @@ def unknown_until(earlier: str, currently: str) -> str:
 def is_idle(summary: str) -> bool:
     """Return whether `unknown_until` wrote this for a step without a present difference. For display only."""
     return summary.endswith(_IDLE)
+
+
+def limit_of_rollback(step: Step, change: Change, facts: HostFacts, earlier: Sequence[tuple[Step, Change]]) -> str:
+    """Return what a plan must add about a change that cannot be rolled back whole; otherwise an empty text.
+
+    `earlier` has the changes before it on its host. A first start needs no way back. Raises FactUnknown.
+    """
+    daemon = as_daemon(step)
+    if daemon is None:
+        return f"no rollback: {change.irreversible}" if change.irreversible and change.gates else ""
+    lasting = [other.label for other, _ in earlier if ANYTHING in other.touches]
+    if change.uncertain or not (lasting or change.irreversible or any(made.irreversible for _, made in earlier)):
+        return ""
+    current = daemon.read_daemon(facts)
+    if not current.instance:
+        return ""
+    of_files = (made.irreversible for other, made in earlier if current.reads(other.rewrites(made)))
+    if cause := obstacle(change, of_files):
+        return f"no rollback: {cause}"
+    return f"a rollback does not undo {', '.join(lasting)}" if lasting else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from runbook.facts import HostFacts
@@ -20,7 +20,7 @@ class DaemonReading:
     settings: the files that it reads when it starts, and directories of such files.
     costly: those of the files whose content can cost tasks, data or a quorum. They return only as the daemon read them.
     shared: files that belong to its settings, but that any host of the site may have, such as its address.
-    started: when it started, in seconds since 1970 by the host's clock. Only `costly` needs that.
+    started: when it started, in seconds since 1970 by the host's clock. 0 if that is unknown.
     details: what else the step needs to start it in the same way again, such as its user.
     """
 
@@ -55,6 +55,13 @@ class Restartable(FactStep):
 
         The change goes to `preconditions` and `script` like any other, with `Change.is_rollback` set.
         """
+
+    def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
+        """Return what one of its files has now that the running daemon has not loaded; nothing if it runs with it.
+
+        Each key describes a setting, without a secret. Its value tells whether that can cost tasks, data or a quorum.
+        """
+        return {}
 
     def has_returned(self, host: HostFacts, former: DaemonReading, failed: str) -> bool:
         """Return whether a rollback has nothing left to start. `failed` is the instance that must not stay."""

@@ -53,7 +53,7 @@ class RollingChange:
                 self._await(host)
 
     def _take_turns(self) -> None:
-        hosts = self.turns.hosts
+        hosts = sorted(self.turns.hosts, key=lambda host: not self._was_interrupted(host))
         order = [host.name for host in hosts]
         watched = self.find_watched()
         for position, host in enumerate(hosts):
@@ -67,6 +67,10 @@ class RollingChange:
                 continue
             earlier = [other for other in hosts[:position] if other.name in watched]
             self._change(host, earlier)
+
+    def _was_interrupted(self, host: HostParameters) -> bool:
+        """Return whether a host is in the middle of its turn. It comes first: the others may depend on its daemon."""
+        return any(restart.has_begun for restart in self.restarts.open_on(self.runs[host.name]))
 
     def _change(self, host: HostParameters, earlier: Sequence[HostParameters]) -> None:
         run = self.runs[host.name]

@@ -23,98 +23,27 @@ from runbook.facts.host import HostFacts
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
+from runbook.remote.engine import host_note
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.choices import Choices, of_step, record_choice
 from runbook.remote.engine.fetching import MAX_RECONNECTS, PendingFacts, host_facts
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.guarding import leave_out, unchangeable
-from runbook.remote.engine.prediction import unknown_until
-from runbook.remote.engine.probing import (
-    plan_step,
-    plan_step_ahead,
-)
+from runbook.remote.engine.prediction import limit_of_rollback, unknown_until
 from runbook.remote.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.remote.engine.step import ANYTHING, NO_PROBE, Step
-from runbook.remote.engine.undo_log import UndoLog, limit_of_rollback
+from runbook.remote.engine.step_run import NOTHING as NOTHING
+from runbook.remote.engine.step_run import StepRun
+from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.gates.limit import FileMarks
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
 from runbook.remote.ssh.relay import NOTICE, Delivery
 from runbook.remote.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
-from runbook.remote.ssh.shell import Frame, Piece, Transcript, question, quote
+from runbook.remote.ssh.shell import Frame, Piece, Transcript, quote
 from runbook.remote.ssh.state_directory import Upload, state_path
-from runbook.remote.ssh.uploads import artifact_size, placing, reporting
+from runbook.remote.ssh.uploads import reporting
 from runbook.secrets import mask
-
-NOTHING: frozenset[str] = frozenset()
-
-
-@dataclass(eq=False)
-class _StepRun:
-    """The progress of one step on this host.
-
-    reading: the host when the step was last probed; None before. error: why the probe failed, if it did.
-    change: what remains to be done. attempted: the change that was sent to the host and may have been made.
-    cut_off: whether the output of a script ended before it showed what became of `attempted`.
-    output: what the script of the change printed, if it failed.
-    notes: what the result adds to its summary.
-    fetching: the facts that the script of the current wave fetches for this step.
-    """
-
-    index: int
-    step: Step
-    reading: HostFacts | None = None
-    error: StepFailed | None = None
-    change: Change | None = None
-    attempted: Change | None = None
-    cut_off: bool = False
-    output: str = ""
-    result: StepResult | None = None
-    notes: list[str] = field(default_factory=list)
-    fetching: PendingFacts | None = None
-
-    @property
-    def facts(self) -> HostFacts:
-        """The `reading` of a step that has been probed."""
-        assert self.reading is not None
-        return self.reading
-
-    @property
-    def pending(self) -> Change | None:
-        """The change to make, or None if there is none or it is only reported (`Change.kept`)."""
-        return self.change if self.change is not None and not self.change.kept else None
-
-    @property
-    def probe(self) -> Piece:
-        """The step's probe."""
-        return Piece(f"probe-{self.index}", question(self.step.probe()), short=True)
-
-    def read(self, frame: Frame, host: HostFacts) -> None:
-        """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
-        self.reading = host.with_probe_output(frame.out)
-        self.error = None
-        if frame.status:
-            output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
-            self.error = StepFailed(f"could not determine the current state: {output}")
-
-    def plan(self, touched: frozenset[str] = NOTHING) -> Change | None:
-        """Return the change from the last probed state to the desired one, or None. `touched`: paths that will change.
-
-        Raises StepFailed if the probe failed, the desired state cannot be reached, or a file to upload is not as
-        expected.
-        """
-        if self.error is not None:
-            raise self.error
-        change = plan_step(self.step, self.facts, touched)
-        for upload in change.uploads if change else ():
-            artifact_size(upload)
-        return change
-
-    def plan_ahead(self, touched: frozenset[str]) -> Change | None:
-        """Return what `Step.plan_ahead` returns for the last probed state."""
-        if self.error is not None:
-            return None
-        return plan_step_ahead(self.step, self.facts, touched)
 
 
 @dataclass
@@ -132,7 +61,7 @@ class HostRun:
         sets it if it finds the first.
     ahead: the changes of later waves whose gates are asked before the next one (`Step.plan_ahead`).
     undo: where the changes are logged for a rollback. was_well: whether the host's daemon worked before them.
-    failed_scripts: the labels of the steps whose script has exited with an error.
+    readers: the daemons that read its files, besides those among the steps.
     as_found: the differences from the parameters that the host keeps.
     reading: in mode `verify`, a reading that has begun already, to be used instead of a new one.
     """
@@ -151,16 +80,16 @@ class HostRun:
     ahead: list[tuple[Step, Change]] = field(default_factory=list, init=False)
     undo: UndoLog | None = field(default=None, kw_only=True)
     was_well: bool = field(default=False, init=False)
-    failed_scripts: set[str] = field(default_factory=set, init=False)
+    readers: Sequence[Restartable] = field(default=(), kw_only=True)
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
     reading: HostFacts | None = field(default=None, kw_only=True)
-    _runs: list[_StepRun] = field(init=False)
-    _wave: list[_StepRun] = field(default_factory=list)
+    _runs: list[StepRun] = field(init=False)
+    _wave: list[StepRun] = field(default_factory=list)
     _reconnects: int = 0
     _began: float = field(default_factory=time.monotonic)
 
     def __post_init__(self) -> None:
-        self._runs = [_StepRun(index, step) for index, step in enumerate(self.steps)]
+        self._runs = [StepRun(index, step) for index, step in enumerate(self.steps)]
         self._wave = []
 
     @property
@@ -193,6 +122,11 @@ class HostRun:
     def failed(self) -> bool:
         """Whether a step failed, or the host could not be reached."""
         return any(result.status in BAD for result in self.results)
+
+    @property
+    def failed_scripts(self) -> set[str]:
+        """The labels of the steps whose script has exited with an error."""
+        return {run.step.label for run in self._runs if run.output}
 
     @property
     def finished(self) -> bool:
@@ -244,6 +178,11 @@ class HostRun:
         daemon = self.daemons[label]
         return daemon.read_daemon(self.read_for(daemon))
 
+    def read_note(self) -> None:
+        """Let `undo` read the note of a host that no call has probed. Raises the errors of a connection."""
+        if self.undo is not None and not self.undo.has_read(self.host):
+            self.undo.read(self.session, host_facts(self.session, self.mode), self.record)
+
     def run_script(self, script: str) -> None:
         """Run the deferred end of a recorded change. Raises StepFailed, and the errors of a connection."""
         (frame,) = self.session.execute([Piece("0", script)], self._deadline, exclusive=True).frames.values()
@@ -279,15 +218,26 @@ class HostRun:
                 run.step = newer.get(run.step.label, run.step)
         if untouched:
             self._began = time.monotonic()
-        self._probe()
+        facts = self._probe()
+        if self.undo is not None and self._needs_note:
+            self.undo.read(self.session, facts, self.record if self.mode is Mode.APPLY else None)
         if self._is_unsupported():
             return
         if self._add_guards():
             self._probe()
+        if self.undo is not None:
+            self.undo.daemons(self.host).update({daemon.label: daemon for daemon in self.readers} | self.daemons)
         for run in self._left:
             if chosen := self.choices.fixed.get(of_step(self.host, run.step.label)):
                 run.step = run.step.with_choice(chosen)
         self._plan()
+
+    @property
+    def _needs_note(self) -> bool:
+        """Whether the next probe reads the host's note: in an apply until the first change, otherwise once."""
+        if self.undo is None or any(run.attempted for run in self._runs):
+            return False
+        return self.mode is Mode.APPLY or (self.undo.announces and not self.undo.has_read(self.host))
 
     def _is_unsupported(self) -> bool:
         """End the run if the daemons of the host cannot be changed: skip it in verify mode, or raise StepFailed."""
@@ -395,21 +345,16 @@ class HostRun:
         return time.monotonic() + self.seconds
 
     @property
-    def _left(self) -> list[_StepRun]:
+    def _left(self) -> list[StepRun]:
         return [run for run in self._runs if run.result is None]
 
     def _pieces(self) -> list[Piece]:
         """Return the pieces of the wave: its changes with their probes, then the probes of the steps after it."""
-        pieces, left, scripts = [], self._left, iter(self._scripts())
+        left, scripts = self._left, iter(self._scripts())
+        pieces = self.undo.unsaved(self.host) if self.undo else []
         for position, run in enumerate(left):
-            if run in self._wave and (change := run.pending) is not None:
-                run.attempted = change
-                for upload in change.uploads:
-                    path, note = self.deliveries[upload].path, self.deliveries[upload].note
-                    assert path is not None
-                    run.notes += filter(None, [note])
-                    pieces.append(Piece(f"place-{run.index}", placing(upload, path), must_succeed=True))
-                pieces.append(Piece(f"change-{run.index}", next(scripts), must_succeed=True))
+            if self._changes(run):
+                pieces += run.pieces(next(scripts), self.deliveries)
             if position == 0 or self._changes(run):  # the steps up to the next change share one reading
                 fetching = self._fetching(
                     [run, *takewhile(lambda later: not self._changes(later), left[position + 1 :])]
@@ -425,16 +370,20 @@ class HostRun:
         wave = [(run.step, run.pending, run.facts) for run in self._left if run in self._wave and run.pending]
         if self.undo is None:
             return [step.script(change) for step, change, _ in wave]
-        return self.undo.scripts(self.host, self.record, wave, self.was_well)
+        readers = [(daemon, self._left[0].facts) for daemon in self.readers]
+        readers += [(daemon, run.facts) for run in self._left if (daemon := as_daemon(run.step))]
+        return self.undo.scripts(self.host, self.record, wave, self.was_well, readers)
 
-    def _changes(self, run: _StepRun) -> bool:
+    def _changes(self, run: StepRun) -> bool:
         return run in self._wave and run.pending is not None
 
-    def _fetching(self, runs: Sequence[_StepRun]) -> PendingFacts:
+    def _fetching(self, runs: Sequence[StepRun]) -> PendingFacts:
         """Begin a new reading of the host, with the facts of these steps."""
         needed = [fact for run in runs for fact in run.step.needed_facts]
         if self.support is not None and not any(run.attempted for run in self._runs):
             needed.append(Platform())
+        if self._needs_note:
+            needed.append(host_note.fact())
         if self.reading is None:
             host = host_facts(self.session, self.mode)
         else:
@@ -457,8 +406,8 @@ class HostRun:
         backup = f"RUNBOOK_BACKUP={quote(state_path('backup', self.record))}\n"
         return self.session.execute(pieces, self._deadline, progress, environment=backup, exclusive=exclusive)
 
-    def _probe(self, exclusive: bool = False) -> None:
-        """Probe the remaining steps. If the connection breaks, reconnect and probe again."""
+    def _probe(self, exclusive: bool = False) -> HostFacts:
+        """Probe the remaining steps, and return the reading. If the connection breaks, reconnect and probe again."""
         fetching = self._fetching(self._left)
         pieces = fetching.pieces + [probe for run in self._left if (probe := run.probe).text != NO_PROBE]
         frames: dict[str, Frame] = {}
@@ -467,6 +416,7 @@ class HostRun:
         host = fetching.take(frames)
         for run in self._left:
             run.read(frames.get(f"probe-{run.index}", Frame()), host)
+        return host
 
     def _execute_again_if_lost(self, pieces: Sequence[Piece], exclusive: bool) -> Transcript:
         while True:
@@ -481,7 +431,7 @@ class HostRun:
         if self._reconnects <= MAX_RECONNECTS and isinstance(broken, ConnectionLost):
             return
         for key, frame in broken.transcript.frames.items():
-            if frame.status is None:
+            if frame.status is None and key != host_note.KEY:
                 label = self.steps[int(key.partition("-")[2])].label
                 broken.message = f"{broken.message}; it was running '{label}'"
         raise broken
@@ -531,7 +481,7 @@ class HostRun:
         for path in step.touches:
             touched.setdefault(path, step)
 
-    def _refuse(self, run: _StepRun, error: StepFailed, pending: frozenset[str]) -> None:
+    def _refuse(self, run: StepRun, error: StepFailed, pending: frozenset[str]) -> None:
         """Fail a step that cannot be planned. The steps before it still run, unless a later one `withholds` a path."""
         is_withheld = any(pending & later.step.withholds for later in self._left if later.index >= run.index)
         self._end(Status.FAILED, error, run)
@@ -539,7 +489,7 @@ class HostRun:
             self.skip(f"not changed, because '{run.step.label}' is refused")
             self._wave = []
 
-    def _predict(self, run: _StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
+    def _predict(self, run: StepRun, altered_by: Step | None, error: StepFailed | None) -> None:
         """Set the result of a step in plan or verify mode."""
         summary, diff = (run.change.summary, run.change.diff) if run.change else ("", "")
         awaited = self._awaited_step(run, altered_by)
@@ -552,12 +502,12 @@ class HostRun:
             run.notes.append(limit_of_rollback(run.step, run.pending, run.facts, earlier))
         status = Status.WOULD_CHANGE if summary else Status.OK
         if run.change is not None and run.change.kept:
-            status = _left_as(run.change)
+            status, _, _ = run.accepted
         is_open = bool(awaited) or (run.change is not None and run.change.uncertain)
         uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
         self._finish(run, status, summary, diff, uncertain=uncertain)
 
-    def _awaited_step(self, run: _StepRun, altered_by: Step | None) -> str:
+    def _awaited_step(self, run: StepRun, altered_by: Step | None) -> str:
         """Return the label of a step whose change may outdate this prediction, if any. Keeps `installing` current."""
         awaited = altered_by.label if altered_by is not None else ""
         if self.mode is not Mode.PLAN or not run.pending:
@@ -577,12 +527,15 @@ class HostRun:
         """
         frames = transcript.frames
         confirmed = True
+        if not self._note_was_written(frames):
+            return False
         if any(frame.status for key, frame in frames.items() if key.startswith("change-")):
             # A further fact would show the damage, and blame it on the steps that had nothing to do before it.
             for run in takewhile(lambda run: run.attempted is None, self._left):
                 self._accept(run)
         for run in self._left:
-            if self._fail_if_script_failed(run, frames):
+            if failure := run.failure(frames):
+                self._end(Status.FAILED, failure, run)
                 return False
             probe = frames.get(f"probe-{run.index}")
             if probe is None or probe.status is None:
@@ -597,84 +550,53 @@ class HostRun:
                 self._skip_after_failure([run])
         return confirmed
 
-    def _fail_if_script_failed(self, run: _StepRun, frames: Mapping[str, Frame]) -> bool:
-        """End the run at a step whose upload or script has exited with an error. Return whether it has."""
-        scripts = [frames[key] for key in (f"place-{run.index}", f"change-{run.index}") if key in frames]
-        failed = next((frame for frame in scripts if frame.status), None)
-        if failed is None:
-            return False
-        assert run.change is not None
-        self.failed_scripts.add(run.step.label)
-        run.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
-        self._end(Status.FAILED, StepFailed(f"{run.change.summary}: {run.output}"), run)
-        return True
+    def _note_was_written(self, frames: Mapping[str, Frame]) -> bool:
+        """Take the result of the piece that comes before the changes. If that has failed, none was made."""
+        frame = frames.get(host_note.KEY)
+        if self.undo is None or frame is None or frame.status is None:
+            return True
+        if not frame.status:
+            self.undo.was_saved(self.host)
+            return True
+        message = f"not changed, because {host_note.fact().path} cannot be written: {mask(frame.err.strip())}"
+        self._end(Status.FAILED, StepFailed(message, "check the space and the mount of that directory"))
+        return False
 
-    def _settle(self, run: _StepRun) -> bool:
+    def _settle(self, run: StepRun) -> bool:
         """Set the result of a step from its last probe. Return False if the step failed."""
-        try:
-            run.change = run.plan()
-        except RunbookError as error:  # its plan may have asked for a further fact
-            made = "the change was made, but is not confirmed: " if run.attempted else ""
-            self._finish(run, Status.FAILED, f"{made}{error}")
-            return False
-        if run.pending is not None:
-            message = f"the change was made, but the host still does not show the desired state:\n{run.pending.diff}"
-            self._finish(run, Status.FAILED, message)
+        if objection := run.objection():
+            self._finish(run, Status.FAILED, objection)
             return False
         self._accept(run)
         return True
 
-    def _accept(self, run: _StepRun) -> None:
-        """Set the result of a step that is in the desired state, or whose difference is kept."""
-        if run.attempted is not None:
-            self._finish(run, Status.CHANGED, run.attempted.summary, run.attempted.diff)
-        elif run.change is not None:
-            self._finish(run, _left_as(run.change), run.change.summary, run.change.diff)
-        else:
-            self._finish(run, Status.OK)
+    def _accept(self, run: StepRun) -> None:
+        self._finish(run, *run.accepted)
 
-    def _finish(
-        self, run: _StepRun, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False
-    ) -> None:
+    def _finish(self, run: StepRun, status: Status, summary: str, diff: str = "", *, uncertain: bool = False) -> None:
         seconds = time.monotonic() - self._began
-        summary = "; ".join(filter(None, [summary, *run.notes]))
-        result = StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain)
-        if self.mode is Mode.PLAN:
-            result = replace(result, files=marks_of_step(run.step, run.reading, contents=run.pending is not None))
-            result = replace(result, lists_tasks=run.change is not None and run.change.lists_tasks)
-        if run.output and run.attempted:
-            result = replace(result, output=run.output, attempted=run.attempted.diff)
-        run.result = result.record()
+        run.finish(
+            StepResult(self.host, run.step.label, status, summary, diff, seconds, uncertain=uncertain), self.mode
+        )
 
-    def _end(self, status: Status, error: RunbookError, at: _StepRun | None = None) -> None:
+    def _end(self, status: Status, error: RunbookError, at: StepRun | None = None) -> None:
         """Make `error` the result of the step `at`, or of the first step without a result.
 
         The steps after it are skipped, or also `unreachable` if that is the status.
         """
         first, *others = (run for run in self._left if at is None or run.index >= at.index)
-        self._give_up(first, status, error.message, error.hint)
+        self._finish(first, status, *first.given_up(error.message, error.hint))
         if status is Status.UNREACHABLE:
             for run in others:
-                self._give_up(run, status, error.message)
+                self._finish(run, status, *run.given_up(error.message))
         else:
             self._skip_after_failure(others)
 
-    def _skip_after_failure(self, runs: Sequence[_StepRun]) -> None:
+    def _skip_after_failure(self, runs: Sequence[StepRun]) -> None:
         """Skip steps because an earlier one failed. One that may have run fails too."""
         for run in runs:
-            self._give_up(run, Status.FAILED if run.cut_off else Status.SKIPPED, "an earlier step failed")
-
-    def _give_up(self, run: _StepRun, status: Status, reason: str, hint: str | None = None) -> None:
-        """Set the result of a step that did not succeed, with the change that it may have made."""
-        diff = ""
-        if run.cut_off and run.attempted:
-            reason += "; the change may have been made"
-            diff = run.attempted.diff
-        self._finish(run, status, str(RunbookError(reason, hint)), diff)
-
-
-def _left_as(change: Change) -> Status:
-    return Status.KEPT if change.is_evaluated else Status.SKIPPED
+            status = Status.FAILED if run.cut_off else Status.SKIPPED
+            self._finish(run, status, *run.given_up("an earlier step failed"))
 
 
 def _altered_by(step: Step, pending: dict[str, Step]) -> Step | None:

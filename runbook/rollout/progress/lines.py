@@ -108,7 +108,7 @@ def line_of(entry: Entry) -> Text | None:
             return Text(f"    {word}: {outcomes.describe(entry)}")
         case "gate":
             return Text(f"    gate {entry['name']}: {entry['answer']} {entry.get('how', entry['by'])}".rstrip())
-        case "note" if entry.get("level") == NoteLevel.WARNING:
+        case "note" if entry.get("level") in (NoteLevel.WARNING, NoteLevel.UNFINISHED):
             return Text(f"⚠ {entry['text']}", style="yellow")
         case "note":
             return Text(f"note: {entry['text']}")

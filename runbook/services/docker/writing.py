@@ -82,7 +82,7 @@ class DeclaredDockerSettings(JsonMembers):
         unreported = [key for key in changed if not docker.settings.reports(key)]
         if untried := DaemonJson.of(host, dict.fromkeys(changed)).due:
             reason = f"Docker has never run with the former {', '.join(untried)} of {SETTINGS}"
-            edit = replace(edit, irreversible=reason)
+            edit = replace(edit, irreversible=reason, is_secret=False)
         return costed(edit, settings_to_write(current, desired, unreported))
 
     def script(self, change: Change) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import StepFailed
@@ -150,6 +150,9 @@ class JudgedStep(Restartable):
         details = {name.removeprefix(_OF_JUDGE): text for name, text in former.details.items() if _OF_JUDGE in name}
         self._judged = replace(judge.plan_rollback(host, replace(former, details=details)), is_rollback=True)
         return _with_gates_of(self._judged, self._daemon.plan_rollback(host, former))
+
+    def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
+        return (as_daemon(self.judge) or self._daemon).drift_in(host, path)
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         return self._daemon.last_log_lines(host)

@@ -23,6 +23,7 @@ from runbook.facts.processes import CommandLines, Processes
 from runbook.facts.replies import HttpReply
 from runbook.facts.system import Uname
 from runbook.findings import Finding
+from runbook.remote.engine import host_note
 from runbook.services.common.machines import is_numeric
 from runbook.services.docker.rules.network import bridge_faults, lost_chains
 from runbook.services.docker.rules.storage import pool
@@ -99,6 +100,7 @@ def signs(cluster: ClusterReading, name: str) -> Iterator[str]:
 def _facts(site: Site, name: str) -> Iterator[AnyFact]:
     yield from (Uname(), Processes(), CommandLines(), DockerInfo(), Disk("/"))
     yield from map(FileText, (*_FILES, zoo_cfg_path(site), _authority(site)))
+    yield host_note.fact()  # for `Vitals`; it costs nothing beside the other files
     yield from map(PathStatus, _directories(site, name))
     yield from _requests(site, name)
     if "docker" in site.host(name).roles:

@@ -18,6 +18,7 @@ from runbook.causes.diagnosis import WORKERS_EXAMINED
 from runbook.errors import RunbookError
 from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
+from runbook.remote.engine import host_note
 from runbook.secrets import mask
 from runbook.services.overview.glance import is_suspect
 from runbook.services.overview.parts import NAMED, PartStatus
@@ -25,15 +26,21 @@ from runbook.services.overview.rules.directories import mysql_directory
 from runbook.site import Site
 
 HOSTS = "hosts"
+CHANGE = "change"
+_NEXT = "unless a run is still at work, `runbook apply` completes it or takes it back"
 
 
 @dataclass(frozen=True)
 class Vitals:
-    """What the vital rules found: the `faults` by row, the hosts that were `read`, and why something was `not_seen`."""
+    """What the vital rules found: the `faults` by row, the hosts that were `read`, and why something was `not_seen`.
+
+    `unfinished` describes the changes that a run has left open on these hosts, and their damaged notes.
+    """
 
     faults: Mapping[str, Sequence[Finding]]
     read: Sequence[str]
     not_seen: Sequence[str]
+    unfinished: Sequence[str] = ()
 
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
@@ -54,10 +61,19 @@ class Vitals:
 
             faults, gaps = examine(cluster, suspects)
             not_seen += [gap.summary for gap in gaps]
-        return cls(faults, [name for name in names if name not in failures], not_seen)
+        read = [name for name in names if name not in failures]
+        return cls(faults, read, not_seen, [text for name in read for text in _unfinished(cluster, name)])
 
     def added_to(self, parts: Sequence[PartStatus]) -> tuple[PartStatus, ...]:
-        """Return the rows of the services with their faults, and one for the hosts if any was read."""
+        """Return the rows of the services with their faults, and one for the hosts if any was read.
+
+        An unfinished change comes first: it is the likeliest cause of any other trouble.
+        """
+        if self.unfinished:
+            lines = [*self.unfinished[:NAMED], _NEXT]
+            if further := self.unfinished[NAMED:]:
+                lines.insert(-1, f"and {len(further)} more")
+            parts = [PartStatus(CHANGE, Severity.WARNING, "\n".join(lines), {}), *parts]
         if self.read:
             troubled = {finding.subject for finding in self.faults.get(HOSTS, ())}
             members = {name: "troubled" if name in troubled else "running" for name in self.read}
@@ -74,6 +90,14 @@ class Vitals:
         if part.is_unwell:
             return replace(part, summary=summary)
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
+
+
+def _unfinished(cluster: ClusterReading, name: str) -> list[str]:
+    try:
+        state = host_note.read(cluster.host(name))
+    except RunbookError as error:
+        return [f"{name}: {mask(error.message)}"]
+    return [f"unfinished on {name}: {text}" for text in state.unfinished()] if state else []
 
 
 def _failed_login(cluster: ClusterReading, name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 import pandas as pd
 from IPython.display import display
@@ -14,6 +15,7 @@ from runbook.facts import HostFacts, Unknown
 from runbook.facts.logs import LogEnd
 from runbook.findings import Findings
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.engine.step import Step
 from runbook.remote.first_pass import FreshFactsNeeded
 from runbook.remote.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.remote.modes import Mode, Status
@@ -24,7 +26,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
-from runbook.services.zookeeper.connection import connection_steps
+from runbook.services.zookeeper.connection import connection_steps, readers
 from runbook.services.zookeeper.foreign import foreign_findings
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.member import newest_log
@@ -37,7 +39,8 @@ from runbook.services.zookeeper.running import (
     refuse_split,
     running_members,
 )
-from runbook.services.zookeeper.steps import identity, settings
+from runbook.services.zookeeper.steps import identity, service, settings
+from runbook.site import HostParameters
 from runbook.views.tables import Table
 
 _LINES = 5
@@ -80,7 +83,7 @@ class ZooKeeper(Chapter):
         """
         names = [host.name for host in self.site.hosts if CONNECTION_ROLES.intersection(host.roles)]
         hosts = self.hosts().only(*names).for_daemons()
-        return hosts.apply(connection_steps(hosts), name="/etc/mesos/zk")
+        return hosts.apply(connection_steps(hosts), name="/etc/mesos/zk", read_by=partial(readers, self.site))
 
     @section("2.2.1", "Ids of the members")
     def identities(self) -> ApplyResult:
@@ -89,6 +92,7 @@ class ZooKeeper(Chapter):
             lambda host: (*install.installation(self.site.on(host)), *identity(self.site, host)),
             name="myid",
             deadline=UPLOAD_DEADLINE if install.is_declared(self.site) else DEADLINE,
+            read_by=self._daemon,
         )
 
     @section("2.2.2", "List of members")
@@ -99,7 +103,11 @@ class ZooKeeper(Chapter):
         start must not reach the files of a quorum.
         """
         defers = self.mode is not Mode.VERIFY
-        return self._members.apply(lambda host: settings(self.site, host, defers=defers), name="zoo.cfg")
+        steps = partial(settings, self.site, defers=defers)
+        return self._members.apply(steps, name="zoo.cfg", read_by=self._daemon)
+
+    def _daemon(self, host: HostParameters) -> list[Step]:
+        return [service(self.site.on(host))]
 
     @section("2.2.2 foreign", "Foreign settings")
     def foreign_settings(self) -> Findings:

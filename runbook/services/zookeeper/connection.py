@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from runbook.facts import FactUnknown, Unknown
 from runbook.facts.files import text_of
 from runbook.remote.engine.step import Step
@@ -11,8 +13,9 @@ from runbook.services.common.daemon.flags import ZK_FILE, FlagSource
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.znodes import is_other, refusal_of_move
 from runbook.services.marathon.daemon import steps as marathon
+from runbook.services.mesos.configuration import daemon
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
-from runbook.site import HostParameters, Role
+from runbook.site import HostParameters, Role, Site
 
 
 def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
@@ -28,6 +31,15 @@ def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
     if refusal := refusal_of_move(hosts, sources):
         return (RefusedSettings.because(ZK_FILE, refusal),)
     return connection_file(site)
+
+
+def readers(site: Site, host: HostParameters) -> Iterator[Step]:
+    """Yield the steps of the daemons that read the file on a host."""
+    for role, program in (("mesos_master", MASTER), ("mesos_slave", SLAVE)):
+        if role in host.roles:
+            yield daemon(site.on(host), program, host)
+    if "marathon" in host.roles:
+        yield marathon.service(site.on(host), host)
 
 
 def _may_be_other(url: str | Unknown, desired: str, host: HostParameters) -> bool:

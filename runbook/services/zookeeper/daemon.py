@@ -16,6 +16,7 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import BY_HAND, daemon_containers
 from runbook.services.common.daemon.costs import costed, listing_foreign
 from runbook.services.common.daemon.flag_source import ZK_FILE
@@ -99,8 +100,13 @@ config=$conf/zoo.cfg
 """
 
 # They end with the process, and may contain secrets. So the host keeps them for a rollback, and the journal does not.
-_FORMER_VARIABLES = '"$RUNBOOK_BACKUP/.rollback/zookeeper-variables"'
-_KEEP_VARIABLES = f'(umask 077; printf %s "$inherited" > {_FORMER_VARIABLES}) || exit 1\n'
+# Release 0.5.0 kept them in the backup of its record. A member that the runbook has never stopped has none.
+_KEEP_VARIABLES = '(umask 077; printf %s "$inherited" > {kept}) || exit 1\n'
+_FORMER_VARIABLES = """\
+for kept in {kept} "$RUNBOOK_BACKUP/.rollback/zookeeper-variables"; do
+  [ ! -e "$kept" ] || inherited=$(cat "$kept") || exit 1
+done
+"""
 
 _START_UNIT = """\
 systemctl daemon-reload; systemctl reset-failed "$unit" 2>/dev/null
@@ -216,11 +222,14 @@ class ManagedMember(MemberService):
     def _prepare(self, change: Change) -> str:
         zookeeper = self.site.zookeeper
         text = _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
+        kept = quote(state_path("zookeeper-variables"))
         if change.is_rollback:
-            return f"{text}inherited=$(cat {_FORMER_VARIABLES}) || exit 1\n"
+            return f"{text}inherited=\n{_FORMER_VARIABLES.format(kept=kept)}"
         text += f"inherited={quote((change.content or b'').decode())}\n"
-        if change.is_revocable:
-            text += _KEEP_VARIABLES if "stop" in change.actions else f"inherited=$(cat {_FORMER_VARIABLES})\n"
+        if change.is_revocable and "stop" in change.actions:
+            text += _KEEP_VARIABLES.format(kept=kept)
+        elif change.is_revocable:
+            text += _FORMER_VARIABLES.format(kept=kept)
         if zookeeper.start_at_boot:
             text += f"! has_own_unit || unit={UNIT}\n"
         if starts(change):

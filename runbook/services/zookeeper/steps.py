@@ -71,7 +71,7 @@ class MyId(File):
             step = replace(step, owner=str(file.uid), group=str(file.gid))
         change = super(MyId, step).plan_on(host, pending)
         if change is not None and (file.content or b"").strip() != desired:
-            return replace(change, irreversible="the member's id changes")
+            return replace(change, irreversible="the member's id changes", is_secret=False)
         return change
 
 

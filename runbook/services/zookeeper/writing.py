@@ -139,7 +139,7 @@ class Settings(EditedFile):
         """Plan the edit of the file. Going back to another list of members could split the ensemble."""
         edit = super().plan_on(host, pending)
         if edit is not None and edit.content is not None and ZooCfg.parse(edit.content).servers != config.servers:
-            return replace(edit, irreversible="the list of members changes")
+            return replace(edit, irreversible="the list of members changes", is_secret=False)
         return edit
 
     def _same_dirs(self, value: str | None, files: ConfigFiles) -> frozenset[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from runbook.services.common.daemon.flag_source import ConfiguredFlag
+from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags, is_computed_again
 from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.hiding import shown
@@ -83,6 +83,27 @@ def _describe(flags: Flags, name: str) -> tuple[str, str, str]:
 def waiting_flags(flags: Flags, allowed: frozenset[str] = frozenset()) -> list[ConfiguredFlag]:
     """Return the foreign flags and variables that the next start would activate, unless they are `allowed`."""
     return [flag for flag in foreign_flags(flags, allowed) if in_force(flags, flag) is False]
+
+
+def unloaded_from(flags: Flags, path: str) -> dict[str, str] | None:
+    """Describe, by name, the settings in which a file differs from the process. None if they cannot be compared."""
+    is_compared = flags.running and flags.is_parsed and flags.uses_script
+    if not is_compared or not (path == ZK_FILE or flags.source.reads(path)):
+        return None
+    unloaded = {}
+    for name, flag in flags.upcoming.items():
+        if in_force(flags, flag) is False and (_is_in(flag, path) or (path == ZK_FILE and name in flags.source.znodes)):
+            unloaded[name] = flag.masked_option
+    file_name = path.removeprefix(f"{flags.source.directory}/").partition("/")[0].removeprefix("?")
+    for name in flags.running:
+        if _was_removed(flags, name) and (path in flags.source.defaults or flags.source.switch(file_name)[0] == name):
+            unloaded[name] = f"{name} is not set"
+    return unloaded
+
+
+def _is_in(flag: ConfiguredFlag, path: str) -> bool:
+    """Return whether a file has a flag, or is an entry of the directory that has it."""
+    return f"{path}/".startswith(f"{flag.path.rstrip('/')}/")
 
 
 def in_force(flags: Flags, flag: ConfiguredFlag) -> bool | None:

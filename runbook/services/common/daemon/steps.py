@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.facts import HostFacts
@@ -27,7 +27,7 @@ from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import ZK_FILE, Flags, FlagSource
 from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.restart import guarded, settings_to_activate
-from runbook.services.common.daemon.running import running_differences, waiting_flags
+from runbook.services.common.daemon.running import running_differences, unloaded_from, waiting_flags
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged
@@ -247,13 +247,13 @@ class ConfiguredDaemon(PackagedDaemon):
         flags = self._read(host)
         settings = {*daemon.settings, *self.flags.defaults, *flags.launch.files}
         costly = {ZK_FILE, *(flag.path for flag in flags.assigned if self._is_costly(flag.name))}
-        return replace(
-            daemon,
-            settings=tuple(sorted(settings)),
-            costly=tuple(sorted(costly)),
-            shared=(ZK_FILE,),
-            started=self.started_on(host) or 0.0,
-        )
+        return replace(daemon, settings=tuple(sorted(settings)), costly=tuple(sorted(costly)), shared=(ZK_FILE,))
+
+    def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
+        unloaded = unloaded_from(self._read(host), path)
+        if unloaded is None:
+            return dict.fromkeys(super().drift_in(host, path), path in self.read_daemon(host).costly)
+        return {text: path == ZK_FILE or self._is_costly(name) for name, text in unloaded.items()}
 
     def _is_costly(self, name: str) -> bool:
         return name in self.flags.registered or cost_of(self.flags.role, name) in (Cost.TASKS, Cost.IDENTITY)

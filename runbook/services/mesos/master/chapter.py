@@ -90,7 +90,10 @@ class MesosMasters(MesosChapter):
 
     def _write(self, number: str, name: str) -> ApplyResult:
         settings = partial(steps.master_settings, self.site, names=steps.SECTIONS[number])
-        return self.members.apply(self._by_host(settings), name=name)
+        return self.members.apply(self._by_host(settings), name=name, read_by=self._daemon)
+
+    def _daemon(self, host: HostParameters) -> list[Step]:
+        return [steps.master_service(self.site, host=host)]
 
     def _by_host(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
         slave: dict[Role, FlagSource] = {"mesos_slave": flag_source(SLAVE, self.site)}

@@ -108,7 +108,7 @@ class Quorum(File):
         consequence = quorum_consequence(int(before), desired)
         if change is None:
             return None
-        return replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM)
+        return replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM, is_secret=False)
 
 
 @dataclass(frozen=True)
@@ -173,7 +173,7 @@ class WorkDir(File):
                 f"mv {quote(before)}/replicated_log {quote(desired)}/; then run this again",
             )
         if before != desired and has_replica(host, desired):
-            return replace(change, irreversible=_MOVED_LOG)
+            return replace(change, irreversible=_MOVED_LOG, is_secret=False)
         return change
 
 

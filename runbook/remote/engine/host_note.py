@@ -1,0 +1,82 @@
+"""The file in which a host remembers its changes (`life_cycle.py`), for any later run on any workstation.
+
+docs/reference/rollback.md describes the format. Only root can read the file: a former setting may be a secret.
+"""
+
+from __future__ import annotations
+
+import json
+import stat
+from dataclasses import asdict
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.files import FileText
+from runbook.remote.engine.life_cycle import HostUndo
+from runbook.remote.ssh.shell import Piece, heredoc, quote
+from runbook.remote.ssh.state_directory import FSYNC, state_path
+
+FORMAT = 1
+KEY = "note"
+"""The key of the piece that writes the note."""
+
+_WRITE = """\
+set -e
+note={note}
+mkdir -p "${{note%/*}}"
+umask 077
+rm -f "$note.new"
+base64 -d > "$note.new" {content}
+{fsync} of="$note.new"
+{set_aside}mv -fT "$note.new" "$note"
+"""
+_SET_ASIDE = 'mv -fT "$note" "$note.damaged"\n'
+
+
+class NoteDamaged(StepFailed):
+    """The note of a host cannot be trusted. Nothing is taken back or reverted because of it."""
+
+
+def fact() -> FileText:
+    """Return the fact that `read` needs."""
+    return FileText(state_path("changes.json"))
+
+
+def read(host: HostFacts) -> HostUndo | None:
+    """Return what a host remembers; None if it has no note.
+
+    Raises NoteDamaged, StepFailed for the format of a later release, FactUnknown, and the errors of a connection.
+    """
+    file = host.value(fact())
+    if file is None:
+        return None
+    import msgspec  # a command starts faster without it
+
+    if file.is_link or file.content is None or file.mode & (stat.S_IWGRP | stat.S_IWOTH):
+        raise _damaged("it is not a small file that only its owner can write")
+    try:
+        data = json.loads(file.content)
+        if data["format"] > FORMAT:
+            raise StepFailed(f"{file.path} has format {data['format']}, of a later release", "update the runbook")
+        state = msgspec.convert(data, HostUndo)
+    except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
+        raise _damaged(f"it is not a note of format {FORMAT}") from None
+    files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
+    if not all(kept.is_well_formed for kept in files):
+        raise _damaged("it names a copy outside the runbook's backups")
+    return state
+
+
+def _damaged(cause: str) -> NoteDamaged:
+    return NoteDamaged(
+        f"{fact().path} is damaged: {cause}",
+        "nothing is taken back or reverted because of it; the next change on that host sets it aside",
+    )
+
+
+def writing(state: HostUndo, *, is_damaged: bool = False) -> Piece:
+    """Return the piece that replaces the note. A damaged one is kept beside it."""
+    content = json.dumps({"format": FORMAT, **asdict(state)}).encode()
+    set_aside = _SET_ASIDE if is_damaged else ""
+    script = _WRITE.format(note=quote(fact().path), content=heredoc(content), fsync=FSYNC, set_aside=set_aside)
+    return Piece(KEY, script, must_succeed=True)

@@ -1,0 +1,185 @@
+"""The life of a change on one host. Each method of `HostUndo` returns the state after one stage; none has an effect.
+
+1. *Written* (`with_write`): a file has new content, and the host keeps the former one. A running daemon that reads the
+   file gets an `OpenRestart` that has not begun.
+2. *Restarted* (`with_begun`): the restart has begun. It stays open until it is judged.
+3. *Confirmed* (`with_confirmed`): the daemon is back and well, so nothing returns any more.
+4. *Taken back* (`without`): the former files are in place again, after a failed restart or without any.
+
+`undo_log.py` stores each state before the change that it describes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from runbook._util.wording import first
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.former_files import KeptFile
+from runbook.remote.engine.restartable import DaemonReading
+
+UNREAD_WRITES = 200
+"""How many writes a host remembers that no known daemon reads. A later call may show that one does."""
+
+FormerSettings = dict[str, dict[str, Any]]
+"""By role and name, the value that a setting had before the runbook first changed it; None if it was not set."""
+
+
+@dataclass(frozen=True)
+class UnprovedWrite:
+    """The files of one change by `record`, with which no daemon has come back yet.
+
+    The other fields are those of the change: `irreversible`, `replaces` and `keeps_copies`.
+    """
+
+    files: tuple[KeptFile, ...]
+    irreversible: str = ""
+    record: str = ""
+    replaced: FormerSettings = field(default_factory=dict, repr=False)
+    has_copies: bool = True
+
+    @property
+    def paths(self) -> list[str]:
+        """The paths of the files."""
+        return [file.path for file in self.files]
+
+
+@dataclass(frozen=True)
+class OpenRestart:
+    """The start or restart by the step `label`, from the first write for it until its daemon is back or rolled back.
+
+    former: the daemon before it. was_well: whether the caller's check of its health held then.
+    irreversible: why there is no way back. keeps_former: as in `Change`.
+    failed: None until the rollback is due; then the instance that failed, or an empty text if none ran.
+    has_begun: False while only files are written. record: the last one that worked on it.
+    """
+
+    label: str
+    former: DaemonReading
+    was_well: bool = False
+    irreversible: str = ""
+    keeps_former: bool = False
+    failed: str | None = None
+    has_begun: bool = True
+    record: str = ""
+
+    @property
+    def is_revocable(self) -> bool:
+        """Whether there is a running daemon to return to."""
+        return bool(self.former.instance) and not self.irreversible
+
+
+@dataclass(frozen=True)
+class HostUndo:
+    """The state of one host. `writes` has the oldest first.
+
+    `confirmed` has the last write of each file with which a daemon has come back, and `replaced` their former settings.
+    """
+
+    writes: tuple[UnprovedWrite, ...] = ()
+    restarts: tuple[OpenRestart, ...] = ()
+    confirmed: tuple[KeptFile, ...] = ()
+    replaced: FormerSettings = field(default_factory=dict, repr=False)
+
+    def read_by(self, *daemons: DaemonReading) -> list[UnprovedWrite]:
+        """Return the writes that changed a setting of one of these daemons."""
+        return [write for write in self.writes if any(daemon.reads(write.paths) for daemon in daemons)]
+
+    def restart_by(self, label: str) -> OpenRestart | None:
+        """Return the open restart of a step."""
+        return next((restart for restart in self.restarts if restart.label == label), None)
+
+    def with_restart(self, restart: OpenRestart) -> HostUndo:
+        """Return the state with this restart, in the place of an earlier one of its step."""
+        by_label = {other.label: other for other in (*self.restarts, restart)}
+        return replace(self, restarts=tuple(by_label.values()))
+
+    # the stages
+
+    def with_write(self, write: UnprovedWrite, readers: Iterable[tuple[str, DaemonReading]]) -> HostUndo:
+        """Return the state with a write, which the running `readers` get at their next start. Each has its label."""
+        state = replace(self, writes=(*self.writes, write))
+        for label, daemon in readers:
+            waiting = OpenRestart(label, daemon, was_well=True, has_begun=False)
+            restart = state.restart_by(label) or waiting
+            irreversible = restart.irreversible or write.irreversible
+            state = state.with_restart(replace(restart, irreversible=irreversible, record=write.record))
+        unread = [other for other in state.writes if other.record != write.record and not state._is_awaited(other)]
+        return state.without(unread[:-UNREAD_WRITES])
+
+    def with_begun(self, restart: OpenRestart, change: Change) -> HostUndo:
+        """Return the state with the `restart` that a change begins or continues. `former` is the daemon as it is now.
+
+        A restart that follows no write, and needs no way back, changes nothing.
+        """
+        daemon, earlier = restart.former, self.restart_by(restart.label)
+        if earlier and earlier.former.instance != daemon.instance:  # only that entry knows the daemon that was well
+            settings = tuple(sorted({*earlier.former.settings, *daemon.settings}))
+            restart = replace(earlier, former=replace(earlier.former, settings=settings), record=restart.record)
+        writes = self.read_by(restart.former)
+        irreversible = restart.irreversible or obstacle(change, (write.irreversible for write in writes))
+        if not (earlier or writes or (daemon.instance and (change.keeps_former or irreversible))):
+            return self
+        # A shared file that this host did not need was not changed for the daemon, but repaired on other hosts.
+        shared = tuple(path for path in restart.former.shared if any(path in write.paths for write in self.writes))
+        former = replace(restart.former, shared=shared)
+        return self.with_restart(replace(restart, former=former, irreversible=irreversible, has_begun=True))
+
+    def with_confirmed(self, restart: OpenRestart) -> HostUndo:
+        """Return the state after the daemon of a restart has come back."""
+        writes = self.read_by(restart.former)
+        files = {file.path: file for file in (*self.confirmed, *(file for write in writes for file in write.files))}
+        replaced = merged([self.replaced, *(write.replaced for write in writes)])
+        return replace(self.without(writes, [restart.label]), confirmed=tuple(files.values()), replaced=replaced)
+
+    def without(self, writes: Sequence[UnprovedWrite] = (), labels: Sequence[str] = ()) -> HostUndo:
+        """Return the state without these writes, and without the restarts of these steps.
+
+        A restart that has not begun ends with the last write for it.
+        """
+        state = replace(self, writes=tuple(write for write in self.writes if write not in writes))
+        restarts = (restart for restart in self.restarts if restart.label not in labels)
+        return replace(state, restarts=tuple(item for item in restarts if item.has_begun or state.read_by(item.former)))
+
+    def continued_by(self, record: str) -> HostUndo:
+        """Return the state for a run. A rollback that another record has left is not due: the parameters decide."""
+        restarts = (item if item.record in ("", record) else replace(item, failed=None) for item in self.restarts)
+        return replace(self, restarts=tuple(restarts))
+
+    # what is open
+
+    def unfinished(self, apart_from: str | None = None) -> Iterator[str]:
+        """Describe each open change, except those of the record `apart_from`."""
+        for restart in self.restarts:
+            if restart.record == apart_from:
+                continue
+            paths = first(sorted({path for write in self.read_by(restart.former) for path in write.paths}), 6)
+            if restart.failed is not None:
+                state = "did not come back, and is not rolled back"
+            elif restart.has_begun:
+                state = "is not known to be back from its restart"
+            else:
+                state = "was not restarted"
+            files = f"; new files: {paths}" if paths else ""
+            yield f"{restart.label} {state}{files} (record {restart.record or 'unknown'})"
+
+    def _is_awaited(self, write: UnprovedWrite) -> bool:
+        return any(restart.former.reads(write.paths) for restart in self.restarts)
+
+
+def merged(oldest_first: Iterable[FormerSettings]) -> FormerSettings:
+    """Return the oldest former value of each setting."""
+    result: FormerSettings = {}
+    for by_role in oldest_first:
+        for role, values in by_role.items():
+            result[role] = values | result.get(role, {})
+    return result
+
+
+def obstacle(restart: Change, of_files: Iterable[str]) -> str:
+    """Return why a restart has no way back. A former container can return without its files."""
+    if restart.irreversible or restart.keeps_former:
+        return restart.irreversible
+    return next(filter(None, of_files), "")

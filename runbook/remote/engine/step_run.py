@@ -1,0 +1,155 @@
+"""One step on one host, from its probe to its result. `run.py` takes the steps of a host through that together."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from runbook.errors import RunbookError, StepFailed
+from runbook.facts.host import HostFacts
+from runbook.remote.engine.change import Change
+from runbook.remote.engine.fetching import PendingFacts
+from runbook.remote.engine.file_marks import marks_of_step
+from runbook.remote.engine.probing import plan_step, plan_step_ahead
+from runbook.remote.engine.step import Step
+from runbook.remote.modes import Mode, Status
+from runbook.remote.results import StepResult
+from runbook.remote.ssh.relay import Delivery
+from runbook.remote.ssh.shell import Frame, Piece, question
+from runbook.remote.ssh.state_directory import Upload
+from runbook.remote.ssh.uploads import artifact_size, placing
+from runbook.secrets import mask
+
+NOTHING: frozenset[str] = frozenset()
+
+
+@dataclass(eq=False)
+class StepRun:
+    """The progress of one step on one host.
+
+    reading: the host when the step was last probed; None before. error: why the probe failed, if it did.
+    change: what remains to be done. attempted: the change that was sent to the host and may have been made.
+    cut_off: whether the output of a script ended before it showed what became of `attempted`.
+    output: what the script of the change printed, if it failed.
+    notes: what the result adds to its summary.
+    fetching: the facts that the script of the current wave fetches for this step.
+    """
+
+    index: int
+    step: Step
+    reading: HostFacts | None = None
+    error: StepFailed | None = None
+    change: Change | None = None
+    attempted: Change | None = None
+    cut_off: bool = False
+    output: str = ""
+    result: StepResult | None = None
+    notes: list[str] = field(default_factory=list)
+    fetching: PendingFacts | None = None
+
+    @property
+    def facts(self) -> HostFacts:
+        """The `reading` of a step that has been probed."""
+        assert self.reading is not None
+        return self.reading
+
+    @property
+    def pending(self) -> Change | None:
+        """The change to make, or None if there is none or it is only reported (`Change.kept`)."""
+        return self.change if self.change is not None and not self.change.kept else None
+
+    @property
+    def probe(self) -> Piece:
+        """The step's probe."""
+        return Piece(f"probe-{self.index}", question(self.step.probe()), short=True)
+
+    def read(self, frame: Frame, host: HostFacts) -> None:
+        """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
+        self.reading = host.with_probe_output(frame.out)
+        self.error = None
+        if frame.status:
+            output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
+            self.error = StepFailed(f"could not determine the current state: {output}")
+
+    def plan(self, touched: frozenset[str] = NOTHING) -> Change | None:
+        """Return the change from the last probed state to the desired one, or None. `touched`: paths that will change.
+
+        Raises StepFailed if the probe failed, the desired state cannot be reached, or a file to upload is not as
+        expected.
+        """
+        if self.error is not None:
+            raise self.error
+        change = plan_step(self.step, self.facts, touched)
+        for upload in change.uploads if change else ():
+            artifact_size(upload)
+        return change
+
+    def plan_ahead(self, touched: frozenset[str]) -> Change | None:
+        """Return what `Step.plan_ahead` returns for the last probed state."""
+        if self.error is not None:
+            return None
+        return plan_step_ahead(self.step, self.facts, touched)
+
+    @property
+    def keys(self) -> tuple[str, str]:
+        """The keys of the pieces that put its uploads in place, and that make its change."""
+        return f"place-{self.index}", f"change-{self.index}"
+
+    def pieces(self, script: str, deliveries: Mapping[Upload, Delivery]) -> list[Piece]:
+        """Return the pieces that make the pending change with its `script`. It counts as attempted from now on."""
+        self.attempted = change = self.pending
+        assert change is not None
+        place, make = self.keys
+        pieces = []
+        for upload in change.uploads:
+            delivery = deliveries[upload]
+            assert delivery.path is not None
+            self.notes += filter(None, [delivery.note])
+            pieces.append(Piece(place, placing(upload, delivery.path), must_succeed=True))
+        return [*pieces, Piece(make, script, must_succeed=True)]
+
+    def failure(self, frames: Mapping[str, Frame]) -> StepFailed | None:
+        """Return the error of an upload or a script that has exited with one, and keep what it printed."""
+        failed = next((frames[key] for key in self.keys if key in frames and frames[key].status), None)
+        if failed is None:
+            return None
+        assert self.change is not None
+        self.output = mask(failed.err.strip() or failed.out.strip()) or f"exited with status {failed.status}"
+        return StepFailed(f"{self.change.summary}: {self.output}")
+
+    def objection(self) -> str:
+        """Plan again from the last probe. Return why that does not confirm the desired state; empty if it does."""
+        try:
+            self.change = self.plan()
+        except RunbookError as error:  # its plan may have asked for a further fact
+            made = "the change was made, but is not confirmed: " if self.attempted else ""
+            return f"{made}{error}"
+        if self.pending is None:
+            return ""
+        return f"the change was made, but the host still does not show the desired state:\n{self.pending.diff}"
+
+    @property
+    def accepted(self) -> tuple[Status, str, str]:
+        """The status, summary and diff of a step that is in the desired state, or whose difference is kept."""
+        if self.attempted is not None:
+            return Status.CHANGED, self.attempted.summary, self.attempted.diff
+        if self.change is None:
+            return Status.OK, "", ""
+        status = Status.KEPT if self.change.is_evaluated else Status.SKIPPED
+        return status, self.change.summary, self.change.diff
+
+    def given_up(self, reason: str, hint: str | None = None) -> tuple[str, str]:
+        """Return the summary and diff of a step that did not succeed, with the change that it may have made."""
+        if self.cut_off and self.attempted:
+            return str(RunbookError(f"{reason}; the change may have been made", hint)), self.attempted.diff
+        return str(RunbookError(reason, hint)), ""
+
+    def finish(self, result: StepResult, mode: Mode) -> None:
+        """Complete the result with what only this step knows, and record it."""
+        result = replace(result, summary="; ".join(filter(None, [result.summary, *self.notes])))
+        if mode is Mode.PLAN:
+            result = replace(result, files=marks_of_step(self.step, self.reading, contents=self.pending is not None))
+            result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
+        if self.output and self.attempted:
+            result = replace(result, output=self.output, attempted=self.attempted.diff)
+        self.result = result.record()

@@ -1,0 +1,101 @@
+"""Take back the files whose restart did not follow, so that no crash or boot starts a daemon with them."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from runbook._util.concurrency import run_concurrently
+from runbook._util.wording import first
+from runbook.errors import RecordError, RunbookError
+from runbook.events import Note, emit, emit_note
+from runbook.facts import HostFacts
+from runbook.remote.engine.former_files import FormerFile, KeptFile
+from runbook.remote.engine.life_cycle import UnprovedWrite
+from runbook.remote.engine.restartable import DaemonReading, Restartable
+from runbook.remote.engine.rollback import make_back, paths_with, way_back
+from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.undo_log import UndoLog
+from runbook.remote.gates.approval import Approval
+from runbook.remote.modes import Status
+from runbook.remote.ssh.connection import OPENING
+
+_STAYS = "the next start, also at a boot, reads the untried"
+
+
+def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> None:
+    """Put back the files of the daemons that still run as before the writes, and note the outcome. Raises RecordError.
+
+    `runs` has one without steps for each host.
+    """
+    written = [run for run in runs if undo.daemons(run.host) and undo[run.host].writes]
+    outcomes = run_concurrently(lambda run: list(_on_host(run, undo, approval)), written, workers=OPENING)
+    hosts: dict[Note, list[str]] = defaultdict(list)
+    for run, notes in zip(written, outcomes, strict=True):
+        for note in dict.fromkeys(notes):
+            hosts[note].append(run.host)
+    for note, names in hosts.items():
+        emit_note(Note(f"{first(names, 20)}: {note}", note.level))
+
+
+def _on_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
+    for daemon in undo.daemons(run.host).values():
+        writes = _waiting_for(daemon, run, undo)
+        if not writes:
+            continue
+        try:
+            yield from _of_daemon(daemon, writes, run, undo, approval)
+        except RecordError:
+            raise
+        except RunbookError as error:
+            paths = sorted({path for write in writes for path in write.paths})
+            yield Note.warning(f"{_STAYS} {first(paths, 6)}, which could not be taken back: {error.message}")
+
+
+def _waiting_for(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[UnprovedWrite]:
+    """Return the writes for a daemon, except those with which another one has been restarted."""
+    state = undo[run.host]
+    others = (restart.former for restart in state.restarts if restart.has_begun and restart.label != daemon.label)
+    in_use = state.read_by(*others)
+    if restart := state.restart_by(daemon.label):
+        writes = state.read_by(restart.former)
+    else:
+        read = state.read_by(DaemonReading("", tuple(daemon.activates)))
+        writes = [write for write in read if write.record == run.record]
+    return [write for write in writes if write not in in_use]
+
+
+def _of_daemon(
+    daemon: Restartable, writes: Sequence[UnprovedWrite], run: HostRun, undo: UndoLog, approval: Approval
+) -> Iterator[Note]:
+    facts = run.read_for(daemon)
+    now, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
+    if not now.instance or (restart and restart.former.instance != now.instance):
+        return  # a first installation, or a restart that only its health can judge
+    if restart is None:
+        writes = [write for write in writes if not write.has_copies or write.files[0].came_after(now.started, facts)]
+    steps = way_back(undo[run.host], writes, partial(_oldest, daemon, now, facts))
+    if not steps:
+        return
+    emit(event="rollback", host=run.host)
+    results = make_back(run, steps, approval)
+    if restored := paths_with(Status.CHANGED, steps, results):
+        yield Note(f"{daemon.label} was not restarted, so its files were taken back: {first(restored, 6)}")
+    staying = {path: write.irreversible for write in writes if not write.has_copies for path in write.paths}
+    for step, result in zip(steps, results, strict=True):
+        if result.status not in (Status.OK, Status.CHANGED):
+            staying[step.kept.path] = result.summary
+    for path, cause in staying.items():
+        yield Note.warning(f"{_STAYS} {path}: {cause}")
+    settled = [write for write in writes if staying.keys().isdisjoint(write.paths)]
+    undo[run.host] = undo[run.host].without(settled)
+
+
+def _oldest(daemon: Restartable, now: DaemonReading, facts: HostFacts, file: KeptFile) -> FormerFile:
+    """Return the way back from the first write of a file. A drift that the writes have removed does not return."""
+    if file.drift is None:
+        return FormerFile(file, in_force_at=now.started or math.inf)
+    is_repaired = not set(file.drift) <= daemon.drift_in(facts, file.path).keys()
+    return FormerFile(file, is_drift=is_repaired)
