@@ -29,7 +29,7 @@ from runbook.remote.diff import masked_diff
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.gates.approval import Approval
-from runbook.remote.gates.limit import ProposedChange, is_part_of_a_change
+from runbook.remote.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
 from runbook.remote.gates.request import GateRequest, diff_hashes
 from runbook.remote.gates.rounds import cleared
 from runbook.remote.modes import Mode, Status
@@ -212,6 +212,8 @@ class _Attempt(Generic[Client, State]):
     def record(self, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
+        if self._mode is Mode.PLAN and self._change:
+            result = replace(result, files=_marks(self._step, self._change))
         return ApplyResult(self._step.label, self._mode, (result.record(),))
 
 
@@ -230,8 +232,12 @@ def _requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]
 
 
 def _proposed(step: ApiStep[Client, State], change: Change) -> ProposedChange:
-    is_part = is_part_of_a_change()
-    return ProposedChange(step.service, step.label, change.summary, change.diff, step.touches, is_part=is_part)
+    proposed = ProposedChange(step.service, step.label, change.summary, change.diff, step.touches)
+    return replace(proposed, files=_marks(step, change), is_part=is_part_of_a_change())
+
+
+def _marks(step: ApiStep[Client, State], change: Change) -> FileMarks:
+    return {f"{VERSION}{subject}": [change.version] for subject in step.touches if change.version}
 
 
 def _cleared(

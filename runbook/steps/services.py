@@ -139,6 +139,10 @@ class _Guarded(FactStateStep, DaemonStep, Restartable):
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return self.guard(host, change) if self.guard else ()
 
+    def files_at_restart(self, host: HostFacts) -> Sequence[str]:
+        daemon = self.read_daemon(host)
+        return daemon.settings if daemon.instance else ()
+
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
         started = self.read_daemon(host).started
         return _edited_since(self.label, host, started, path) if started else {}

@@ -60,6 +60,8 @@ class Change:
     # How it is compared with a reviewed plan.
     chosen: str = field(default="", kw_only=True)
     """What the step resolved, such as the newest version. The apply of a plan passes it to `Step.with_choice`."""
+    version: str = field(default="", repr=False, compare=False, kw_only=True)
+    """The version of the current state behind an API, for what the diff masks or leaves out."""
     uncertain: bool = field(default=False, repr=False, compare=False, kw_only=True)
     """The current state cannot be read yet, so the apply may find nothing to do."""
     foreseen_consequence: str = field(default="", repr=False, kw_only=True)

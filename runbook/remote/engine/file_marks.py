@@ -4,25 +4,52 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from runbook.errors import RunbookError
 from runbook.facts import Found, HostFacts, Missing
-from runbook.facts.files import FileText, PathStatus
+from runbook.facts.files import DirectoryEntries, FileText, PathStatus
+from runbook.remote.engine.restartable import as_daemon
 from runbook.remote.engine.step import Step
-from runbook.remote.gates.limit import FileMarks, short_hash
+from runbook.remote.gates.limit import LISTING, FileMarks, short_hash
 from runbook.secrets import mask
 
 
 def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) -> FileMarks:
-    """Return the marks of the files that a step writes or watches, as far as its facts have them."""
-    paths = step.touches | step.activates
-    if not paths or host is None:
+    """Return the marks of the files that a step writes or watches, and of all that its running daemon would read."""
+    if host is None:
         return {}
+    paths = step.touches | step.activates
     facts = [fact for fact in step.needed_facts if isinstance(fact, FileText | PathStatus) and fact.path in paths]
-    return _marks(host, facts, contents)
+    return {**_of_daemon(step, host), **_marks(host, facts, contents)}
+
+
+def _of_daemon(step: Step, host: HostFacts) -> FileMarks:
+    """Return the marks of the files that a restart activates, with their list: a new file has no mark to compare."""
+    daemon = as_daemon(step)
+    try:
+        paths = daemon.files_at_restart(host) if daemon else ()
+    except RunbookError:  # the step cannot plan a restart either
+        return {}
+    if not paths:
+        return {}
+    marks = read_marks(host, _with_entries(host, _with_entries(host, paths)))  # a flag may be a directory of values
+    existing = {path: mark for path, mark in marks.items() if mark != ["absent"]}
+    return {**existing, f"{LISTING}{step.label}": list(existing)}
+
+
+def _with_entries(host: HostFacts, paths: Iterable[str]) -> set[str]:
+    """Return the paths, and those of the entries of the directories among them."""
+    statuses = [PathStatus(path) for path in paths]
+    host.load(statuses)
+    found = (answer.value for fact in statuses if isinstance(answer := host[fact], Found))
+    listings = [DirectoryEntries(file.path) for file in found if file.kind == "directory"]
+    host.load(listings)
+    entries = (file for fact in listings if isinstance(answer := host[fact], Found) for file in answer.value)
+    return {*(fact.path for fact in statuses), *(file.path for file in entries)}
 
 
 def read_marks(host: HostFacts, paths: Iterable[str]) -> FileMarks:
     """Fetch the marks of files in one execution. Directories and unknown files are left out."""
-    facts = [PathStatus(path) for path in sorted(paths)]
+    facts = [PathStatus(path) for path in sorted(paths) if path.startswith("/")]
     host.load(facts)
     return _marks(host, facts, contents=False)
 

@@ -62,7 +62,8 @@ class LimitedWaves:
         effects = {}
         for change, objection in judged:
             effect = change.effect(is_planned=not objection)
-            paths = [*effect.files, *change.files, *(unedited if change.is_broad else ())]
+            watched = [path for path in change.files if path.startswith("/")]
+            paths = [*effect.files, *watched, *(unedited if change.is_broad else ())]
             effects[change.step] = replace(effect, files=dict.fromkeys(paths, ()))
             self.limit.record(run.host, effects[change.step])
         run.act()

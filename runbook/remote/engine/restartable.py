@@ -63,6 +63,13 @@ class Restartable(FactStep):
         """
         return {}
 
+    def files_at_restart(self, host: HostFacts) -> Sequence[str]:
+        """Return the files, and directories of files, that a restart of the running daemon would read.
+
+        The apply of a plan asks if one of them was edited, created or removed since the plan.
+        """
+        return ()
+
     def has_returned(self, host: HostFacts, former: DaemonReading, failed: str) -> bool:
         """Return whether a rollback has nothing left to start. `failed` is the instance that must not stay."""
         instance = self.read_daemon(host).instance

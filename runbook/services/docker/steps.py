@@ -153,6 +153,10 @@ class DockerUnit(PackagedDaemon):
         containers = Workload.of(host).containers if daemon.instance else ()
         return replace(daemon, settings=(*daemon.settings, SETTINGS), details={"containers": "\n".join(containers)})
 
+    def files_at_restart(self, host: HostFacts) -> Sequence[str]:
+        launch = DockerRestart.of(host).launch
+        return (SETTINGS, *launch.files) if launch.process else ()
+
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         if not self.read_daemon(host).instance:
             return Change("start", actions=("restart",), after_crash=True)

@@ -151,6 +151,10 @@ class JudgedStep(Restartable):
         self._judged = replace(judge.plan_rollback(host, replace(former, details=details)), is_rollback=True)
         return _with_gates_of(self._judged, self._daemon.plan_rollback(host, former))
 
+    def files_at_restart(self, host: HostFacts) -> Sequence[str]:
+        daemons = filter(None, map(as_daemon, (self.step, self.judge)))
+        return [path for daemon in daemons for path in daemon.files_at_restart(host)]
+
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
         return (as_daemon(self.judge) or self._daemon).drift_in(host, path)
 

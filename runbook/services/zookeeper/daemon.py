@@ -22,7 +22,7 @@ from runbook.services.common.daemon.costs import costed, listing_foreign
 from runbook.services.common.daemon.flag_source import ZK_FILE
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper import process
-from runbook.services.zookeeper.files import MemberFiles, note_files
+from runbook.services.zookeeper.files import MemberFiles, note_files, read_paths
 from runbook.services.zookeeper.member import ConfigFiles, HostMember, has_java, newest_log
 from runbook.services.zookeeper.process import START_COMMAND, UNIT, UNIT_FILE, make_directory
 from runbook.services.zookeeper.restart import MemberRestart, refuse_moved_data, settings_to_activate
@@ -205,6 +205,10 @@ class ManagedMember(MemberService):
         daemon = super().read_daemon(host)
         unit = HostMember(self.site, host).unit or ""
         return replace(daemon, shared=(ZK_FILE,), details=daemon.details | {"unit": unit})
+
+    def files_at_restart(self, host: HostFacts) -> Sequence[str]:
+        watched = super().files_at_restart(host)
+        return (*watched, *read_paths(self.site)) if watched else ()
 
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Raises StepFailed if the former zoo.cfg has someone's edit that would hide the member's data."""

@@ -64,6 +64,11 @@ def note_files(site: Site) -> str:
     )
 
 
+def read_paths(site: Site) -> list[str]:
+    """Return the files, and directories of files, that a member reads when it starts."""
+    return [site.zookeeper.conf_dir, *_scripts(site), _DROP_INS]
+
+
 def _settings(site: Site) -> list[str]:
     return [f"{site.zookeeper.conf_dir}/{name}" for name in _SETTINGS]
 

@@ -123,7 +123,8 @@ class AppStep(ApiStep[Marathon, State]):
         Raises StepFailed like `DataWriters.beside`.
         """
         transition = self._with_writers(self.transition(current))
-        change = guarded(change, self.site, transition)
+        configured = current.get("versionInfo", {}).get("lastConfigChangeAt", "")  # the diff masks each variable
+        change = guarded(replace(change, version=configured), self.site, transition)
         transition = replace(transition, restarts=False) if only_scales else transition
         both = (current, transition.desired or {})
         demonstration = self.site.improvements.drills and all(is_demonstration(self.name, app) for app in both)
