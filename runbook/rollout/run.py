@@ -43,6 +43,9 @@ from runbook.rollout import progress, signals
 from runbook.rollout.approvals import terminal
 from runbook.rollout.approvals.plan_limit import current_limit
 from runbook.rollout.finished import Finished as Finished
+from runbook.rollout import interrupting
+from runbook.rollout.interrupting import CLOSING as CLOSING
+from runbook.rollout.interrupting import Interrupted as Interrupted
 from runbook.rollout.kernels.engine import RunbookEngine
 from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.masking import serialize
@@ -59,33 +62,19 @@ from runbook.secrets import redact_data
 from runbook.views.lines import fitted
 from runbook.views.terminal import SafeConsole
 
-CLOSING = (
-    "ending the chapter and closing the record; wait a moment. If you kill the process (SIGKILL), the next `runbook` "
-    "command closes the record.\n"
-)
-
-
-class Interrupted(KeyboardInterrupt):
-    """A signal ended the rollout. No `except Exception` catches it."""
-
-    def __init__(self, number: int) -> None:
-        self.signal = signal.Signals(number)
-        super().__init__(f"interrupted by {self.signal.name}")
-
-
 def run(request: RolloutRequest) -> Finished:
     """Prepare a request, run its notebooks, and leave a closed record. Must be called in the main thread.
 
     Raises, before anything is changed, the errors of `prepare`, LockHeld and LockUnavailable. A failed chapter raises
-    nothing: see `Finished`. SIGINT, SIGTERM and SIGHUP end the kernel and close the record; the status is then 128 plus
-    the signal's number.
+    nothing: see `Finished`. SIGINT, SIGTERM and SIGHUP end the run (`interrupting.py`) and close the record; the status
+    is then 128 plus the signal's number.
     """
     prepared = prepare(request)
     console = request.console or SafeConsole(stderr=True)
     beside: frozenset[Notebook] = frozenset()
     if not request.sequential:
         beside = independent(prepared.site, prepared.notebooks, request.mode, active_checks=request.active_checks)
-    with _signals(), passwords.one_command():
+    with interrupting.stop_on_signals() as stop, passwords.one_command():
         recording = Recording.open(
             prepared.site,
             request.mode,
@@ -96,7 +85,7 @@ def run(request: RolloutRequest) -> Finished:
             name=request.fleet["record"] if request.fleet else None,
             is_briefed=True,
         )
-        return _Rollout(request, prepared, recording, console, beside).run()
+        return _Rollout(request, prepared, recording, console, beside, stop).run()
 
 
 def rollout(
@@ -122,6 +111,7 @@ class _Rollout:
     recording: Recording
     console: Console
     beside: frozenset[Notebook]
+    stop: interrupting.Stop
     lanes: Lanes = field(default_factory=Lanes)
     facts: FactStore[str, str] = field(default_factory=FactStore)
 
@@ -148,10 +138,10 @@ class _Rollout:
             with self._showing_progress() as listener, self._supervising(listener) as variables:
                 self.recording.show = lambda text: None  # the display shows new entries of the journal
                 status = self._run_until_stopped(listener, variables)
-            _hold_signals()
+            self.stop.hold()
             left_out = [] if self.request.operation else note_left_out(self.prepared.site, self.recording)
         finally:
-            _hold_signals()  # closing the record must not be interrupted
+            self.stop.hold()  # closing the record must not be interrupted
             self._close()
         history = self.recording.history
         return Finished(self.directory, history, status or EXIT_STATUSES.get(history.outcome, 0), left_out)
@@ -196,12 +186,16 @@ class _Rollout:
                 rolls_back=self.request.rolls_back,
             )
 
-        return supervising(terms, self.recording.check_lock, person, self.request.choices, self.facts)
+        def is_stopping() -> bool:
+            return self.stop.reason() is not None
+
+        return supervising(terms, self.recording.check_lock, person, self.request.choices, self.facts, is_stopping)
 
     def _run_until_stopped(self, listener: progress.ProgressServer, variables: Mapping[str, str]) -> int:
         """Run the notebooks, and record what stops them. Return the exit status for a signal, otherwise 0."""
         try:
             self._run_chapters(listener, {**variables, progress.VARIABLE: listener.address})
+            self.stop.raise_if_requested()
         except Interrupted as interrupted:
             self._record(event="stopped", reason=str(interrupted))
             return 128 + interrupted.signal
@@ -223,6 +217,7 @@ class _Rollout:
             following = None
             for position, (notebook, nb) in enumerate(notebooks.items()):
                 self.lanes.wait(for_all=notebook not in self.beside)
+                self.stop.raise_if_requested()
                 if position:
                     self.recording.renew_lock()
                 channel.send({"event": "progress", "host": notebook.number, "step": f"starting {notebook.name}"})
@@ -233,7 +228,8 @@ class _Rollout:
                     pulse = listener.pulse_of(notebook.number)
                     self.lanes.start(notebook.number, partial(self._run_chapter, notebook, nb, kernel, pulse))
                     continue
-                outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
+                with self.stop.passed_to(kernel if self.request.mode is Mode.APPLY else None):
+                    outcome = self._run_chapter(notebook, nb, kernel, listener.pulse)
                 if notebook.number not in self._sharing:
                     self.facts.empty()
                 if outcome.is_failure and self.request.mode is Mode.APPLY:
@@ -265,7 +261,8 @@ class _Rollout:
                 execution_timeout=self.request.cell_timeout,
                 kernel=kernel,
                 pulse=pulse,
-                halted=self.lanes.halted,
+                halted=lambda: self.lanes.halted() or self.stop.reason_to_abort(),
+                stopping=self.stop.reason,
             )
         except (CellTimeoutError, RuntimeError, NoSuchKernel) as error:
             reason = str(error)  # the notebook's metadata are more precise if a cell was run
@@ -312,28 +309,3 @@ def _insert_banner(nb: NotebookNode, chapter: ChapterHistory, selection: Mapping
     reason = "".join(f"<br>{html.escape(line)}" for line in lines)
     text = f'<div class="alert alert-{kind}"><b>Chapter {chapter.number}: {chapter.outcome}</b>{reason}</div>'
     nb.cells.insert(0, nbformat.v4.new_markdown_cell(text, metadata={"tags": ["runbook-outcome"]}))
-
-
-@contextlib.contextmanager
-def _signals() -> Iterator[None]:
-    """Raise Interrupted for the first signal. Later signals only print that the record is being closed."""
-
-    def interrupt(number: int, frame: FrameType | None) -> None:
-        _hold_signals()
-        raise Interrupted(number)
-
-    handlers = signals.handle(interrupt)
-    try:
-        yield
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
-
-
-def _hold_signals() -> None:
-    """Answer signals with a message instead of ending this process."""
-
-    def explain(number: int, frame: FrameType | None) -> None:
-        os.write(2, CLOSING.encode())  # print() may fail in a handler: the signal may have interrupted a print()
-
-    signals.handle(explain)

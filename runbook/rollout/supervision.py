@@ -118,6 +118,10 @@ class Supervisor:
         """Raise LockHeld or LockUnavailable if the rollout lost the lock of the cluster and cannot take it again."""
         self._call(object, "lock")
 
+    def is_stopping(self) -> bool:
+        """Return whether a signal has asked the rollout to begin nothing more."""
+        return self._call(bool, "stopping")
+
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
         """Return the answer of the person at the terminal."""
         return self._call(GateAnswer, "gate", request.name, request.text, require_reason)
@@ -173,9 +177,11 @@ def supervising(
     terminal: Terminal | None,
     choices: Callable[[str], Choices] = lambda chapter: Choices(),
     facts: FactStore[str, str] | None = None,
+    is_stopping: Callable[[], bool] = lambda: False,
 ) -> Iterator[dict[str, str]]:
     """Answer the questions of kernels while the `with` block runs. Yields the environment variable for them."""
     answers: dict[str, Callable[..., Any]] = {"terms": terms, "lock": check_lock, "choices": choices}
+    answers["stopping"] = is_stopping
     facts = facts or FactStore()
     answers |= {"get facts": facts.get, "put facts": facts.put, "empty facts": facts.empty}
     if terminal is not None:

@@ -27,6 +27,7 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
         choices=chapter.choices,
         rolls_back=terms.rolls_back,
         undo=UndoLog(lambda: record.history_of(chapter.directory).undo_log, announces=True),
+        is_stopping=supervisor.is_stopping if supervisor else hosts.is_stopping,
     )
 
 

@@ -65,6 +65,8 @@ class SectionLog:
             _show(section, error)
         except BaseException:  # interrupted, or sys.exit: the section did not reach its end, so none is recorded
             self.running = None
+            if self._chapter.mode is Mode.APPLY:
+                before_raising()
             raise
         else:
             self._end(section, section.worst)

@@ -74,10 +74,11 @@ class RollingChange:
 
     def _change(self, host: HostParameters, earlier: Sequence[HostParameters]) -> None:
         run = self.runs[host.name]
+        self.waves.interruption.is_deferred = False  # the earlier hosts are back
         self.restarts.before_turn(run)
         self.waves.make([run], self._conditions(host, earlier))
         has_changed = any(result.status is Status.CHANGED for result in run.results)
-        if has_changed or self.restarts.open_on(run):
+        if has_changed or (self.restarts.open_on(run) and not self.waves.interruption.is_noted):
             self._await(host)
 
     def _conditions(self, host: HostParameters, earlier: Sequence[HostParameters]) -> list[Precondition]:
@@ -105,6 +106,8 @@ class RollingChange:
         """Return why the change goes no further; None if it does."""
         if failed := [run.host for run in self.runs.values() if run.failed]:
             return f"not changed, because {', '.join(failed)} failed or cannot be reached"
+        if self.waves.interruption.is_noted:
+            return "not changed, because the run was interrupted"
         if isinstance(self.waves.stopped, GateRefused):
             return "not changed, because a gate of another host was not approved"
         if self.waves.stopped:

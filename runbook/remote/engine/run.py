@@ -155,6 +155,11 @@ class HostRun:
         return any(change.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
 
     @property
+    def is_in_turn(self) -> bool:
+        """Whether something was changed for a daemon, which may now depend on the remaining steps."""
+        return bool(self.daemons) and any(run.attempted for run in self._runs)
+
+    @property
     def has_broken_daemon(self) -> bool:
         """Whether the script of a restart has failed, after this run changed something for a daemon that ran."""
         restarts = self.undo[self.host].restarts if self.undo and self.failed_scripts else ()

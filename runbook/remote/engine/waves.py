@@ -17,6 +17,7 @@ from runbook.remote.checks import Precondition, require
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.limited import LimitedWaves
 from runbook.remote.engine.run import HostRun
+from runbook.remote.engine.safe_point import Interruption
 from runbook.remote.engine.step import Step
 from runbook.remote.engine.targets import Targets
 from runbook.remote.gates.approval import Approval
@@ -40,6 +41,7 @@ class Waves:
     targets: Targets
     steps: Callable[[str], Sequence[Step]]
     stopped: GateRefused | CheckFailed | None = None
+    interruption: Interruption = field(default_factory=Interruption, kw_only=True)
     _approved: set[_GatedChange] = field(default_factory=set)
     _looks: Counter[str] = field(default_factory=Counter)  # by host, since its last change
     _has_restarted: bool = False
@@ -78,6 +80,8 @@ class Waves:
         """
         selected = [run for run in runs if self.targets.include(run.host)]
         while left := [run for run in runs if not run.finished]:
+            self.interruption.is_deferred = any(run.is_in_turn for run in runs)
+            left = [run for run in left if not self._is_interrupted(run)]
             is_gated = self._has_gates(left)
             self.ask(left)
             left = [run for run in left if not run.finished]
@@ -115,6 +119,9 @@ class Waves:
         may_be_outdated = is_gated or alone  # a person or another host has taken time since the plan
         if may_be_outdated and not self._may_change(run, conditions, alone):
             return
+        self.interruption.is_deferred = True  # first: a signal before this line is seen in the next
+        if self._is_interrupted(run):
+            return
         self._looks[run.host] = 0
         is_restart = run.restarts_daemon
         if self._limited:
@@ -125,6 +132,13 @@ class Waves:
             self._has_restarted = True
         if run.has_broken_daemon:
             self._broken = run.host
+
+    def _is_interrupted(self, run: HostRun) -> bool:
+        """Skip a host after Ctrl-C, unless it is in the middle of its turn. Return whether it was skipped."""
+        if run.is_in_turn or not self.interruption.is_requested:
+            return False
+        run.skip("not changed, because the run was interrupted")
+        return True
 
     def _may_change(self, run: HostRun, conditions: Sequence[Precondition], alone: bool) -> bool:
         """Plan the wave of a host again, and return whether it is approved and its preconditions hold at this moment.

@@ -104,6 +104,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
 
     With a `pulse`, `timeout` limits the seconds for which a cell gives no sign of life; otherwise its whole run time.
     `halted` returns the reason if the notebook must end; it is called before each cell and every second.
+    `stopping` does so if the notebook must only begin no further cell.
     """
 
     def __init__(
@@ -113,6 +114,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         timeout: int | None = None,
         pulse: Pulse | None = None,
         halted: Callable[[], str | None] = lambda: None,
+        stopping: Callable[[], str | None] = lambda: None,
         **options: Any,
     ) -> None:
         super().__init__(
@@ -127,7 +129,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
         self._kernel = kernel
         self._pulse, self._patience = pulse or Pulse(), timeout if pulse else None
         self._silent = False
-        self._halted = halted
+        self._halted, self._stopping = halted, stopping
         self._kept = self._cut = self._messages = 0  # characters kept and cut of the current cell, and messages cut
 
     def create_kernel_manager(self) -> Any:
@@ -163,7 +165,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 name, value = shown[-1] if shown and error.ename == "NoneType" else (error.ename, error.evalue)
                 code, _, _ = cell.source.strip().partition("\n")  # outside a section, nothing else names the place
                 reason = f"sys.exit({value})" if name == "SystemExit" else f"`{code}`: {name}: {value}"
-                self.nb_man.stopped(cell, reason)
+                self.nb_man.stopped(cell, self._stopping() or reason)
                 break
             except CellTimeoutError as error:
                 reason = f"cell timeout: still running after {self.timeout} s"
@@ -186,7 +188,7 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 self.nb_man.cell_complete(cell, index)
 
     def _execute_unless_halted(self, cell: NotebookNode, index: int) -> None:
-        if reason := self._halted():
+        if reason := self._halted() or self._stopping():
             raise Halted(reason)
         try:
             with _interruptible():

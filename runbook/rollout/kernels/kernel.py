@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 from collections.abc import Mapping
 from concurrent import futures
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
@@ -22,6 +24,10 @@ ARGUMENTS = (
     "--HistoryManager.hist_file=:memory:",  # as nbclient does
 )
 """The options of a Python kernel."""
+
+CLOSING = 600.0
+"""Seconds that an interrupted kernel gets to end by itself. It gets SIGTERM after half of them."""
+_USUAL_CLOSING = 5.0  # the default of jupyter_client
 
 
 class NotebookKernel:
@@ -53,6 +59,24 @@ class NotebookKernel:
             self._end()
             self._started = self._thread.submit(self._start)
         return self._started.result()
+
+    def interrupt(self) -> None:
+        """Interrupt the running cell, and let the kernel take its time to close its chapter."""
+        self._interrupt(CLOSING)
+
+    def abort(self) -> None:
+        """Interrupt it again, and leave it only the usual seconds until it is killed."""
+        self._interrupt(_USUAL_CLOSING)
+
+    def _interrupt(self, patience: float) -> None:
+        """A signal handler calls this, so it waits for nothing."""
+        if not self._started.done() or self._started.exception() is not None:
+            return
+        manager = self._started.result()
+        manager.shutdown_wait_time = patience
+        if group := getattr(manager.provisioner, "pgid", None):
+            with suppress(ProcessLookupError):  # it has ended
+                os.killpg(group, signal.SIGINT)
 
     def last_words(self) -> list[str]:
         """Return the last lines of `stderr`, which have the cause if the process ended."""

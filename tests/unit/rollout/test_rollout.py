@@ -21,6 +21,7 @@ from runbook.rollout.kernels import engine
 from runbook.rollout.locks import lock_files
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
+from runbook.rollout.interrupting import stop_on_signals
 from runbook.site import Site
 from tests.support.running.notebook_runs import NO_LOCK, SITE, Rollout, chapters, kernel_environment, rollout
 from tests.support.samples.signers import make_key
@@ -344,7 +345,7 @@ def test_second_signal_is_answered_and_does_not_interrupt_closing(
 ) -> None:
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)  # the background jobs of a shell ignore it
     request.addfinalizer(lambda: signal.signal(signal.SIGINT, handler))
-    with run._signals():
+    with stop_on_signals():
         with pytest.raises(run.Interrupted, match="interrupted by SIGINT"):
             os.kill(os.getpid(), signal.SIGINT)
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -355,7 +356,7 @@ def test_second_signal_is_answered_and_does_not_interrupt_closing(
 def test_signals_that_the_parent_ignores_stay_ignored() -> None:
     handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        with run._signals():
+        with stop_on_signals():
             os.kill(os.getpid(), signal.SIGHUP)
             with pytest.raises(run.Interrupted, match="interrupted by SIGTERM"):
                 os.kill(os.getpid(), signal.SIGTERM)
