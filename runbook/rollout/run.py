@@ -10,14 +10,11 @@ from __future__ import annotations
 
 import contextlib
 import html
-import os
-import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
-from types import FrameType
 from typing import Any
 
 import nbformat
@@ -39,11 +36,10 @@ from runbook.records.history import ChapterHistory, History
 from runbook.records.summary import Summary
 from runbook.remote.modes import Mode
 from runbook.remote.ssh import passwords
-from runbook.rollout import progress, signals
+from runbook.rollout import interrupting, progress
 from runbook.rollout.approvals import terminal
 from runbook.rollout.approvals.plan_limit import current_limit
 from runbook.rollout.finished import Finished as Finished
-from runbook.rollout import interrupting
 from runbook.rollout.interrupting import CLOSING as CLOSING
 from runbook.rollout.interrupting import Interrupted as Interrupted
 from runbook.rollout.kernels.engine import RunbookEngine
@@ -61,6 +57,7 @@ from runbook.rollout.supervision import Terms, supervising
 from runbook.secrets import redact_data
 from runbook.views.lines import fitted
 from runbook.views.terminal import SafeConsole
+
 
 def run(request: RolloutRequest) -> Finished:
     """Prepare a request, run its notebooks, and leave a closed record. Must be called in the main thread.

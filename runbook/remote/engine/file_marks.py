@@ -43,7 +43,7 @@ def _with_entries(host: HostFacts, paths: Iterable[str]) -> set[str]:
     found = (answer.value for fact in statuses if isinstance(answer := host[fact], Found))
     listings = [DirectoryEntries(file.path) for file in found if file.kind == "directory"]
     host.load(listings)
-    entries = (file for fact in listings if isinstance(answer := host[fact], Found) for file in answer.value)
+    entries = (file for listing in listings if isinstance(listed := host[listing], Found) for file in listed.value)
     return {*(fact.path for fact in statuses), *(file.path for file in entries)}
 
 

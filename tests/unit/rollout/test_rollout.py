@@ -17,11 +17,11 @@ from runbook.errors import LockHeld, RecordError
 from runbook.records import files, journal, record
 from runbook.records.verification import verify
 from runbook.rollout import run
+from runbook.rollout.interrupting import stop_on_signals
 from runbook.rollout.kernels import engine
 from runbook.rollout.locks import lock_files
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
-from runbook.rollout.interrupting import stop_on_signals
 from runbook.site import Site
 from tests.support.running.notebook_runs import NO_LOCK, SITE, Rollout, chapters, kernel_environment, rollout
 from tests.support.samples.signers import make_key
