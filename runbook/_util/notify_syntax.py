@@ -8,7 +8,7 @@ import shlex
 MAILTO = "mailto:"
 """Begins a list of addresses, with commas between them, in place of a command."""
 HINT = "write mailto:ADDRESS,ADDRESS, or the absolute path of a program with its arguments, quoted as in a shell"
-_ADDRESS = re.compile(r"\w[\w.+=-]*(@\w[\w.-]*)?", re.ASCII)
+_ADDRESS = re.compile(r"\w[\w.+='-]*(@\w[\w.-]*)?", re.ASCII)
 
 
 def split(notify: str) -> list[str]:
@@ -17,8 +17,8 @@ def split(notify: str) -> list[str]:
     Raises ValueError. Its message does not quote the text, which may have the token of a webhook.
     """
     if notify.startswith(MAILTO):
-        addresses = [address.strip() for address in notify.removeprefix(MAILTO).split(",")]
-        if not all(map(_ADDRESS.fullmatch, addresses)):
+        addresses = [address.strip() for address in notify.removeprefix(MAILTO).split(",") if address.strip()]
+        if not addresses or not all(map(_ADDRESS.fullmatch, addresses)):
             raise ValueError(f"expected addresses after {MAILTO}, with commas between them")
         return addresses
     try:

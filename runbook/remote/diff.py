@@ -7,7 +7,8 @@ import re
 from collections.abc import Callable, Mapping
 
 from runbook._util.hashing import sha256
-from runbook.secrets import mask, mask_message, redact
+from runbook.secrets import MASK, mask, mask_message, redact
+from runbook.secrets.words import is_secret_value
 
 ABSENT = "-"
 """The value of something that does not exist, or should not."""
@@ -45,6 +46,8 @@ def unified_diff(path: str, before: bytes | None, after: bytes | None) -> str:
     changes = difflib.unified_diff(old, new, *names)
     lines = [line if line.endswith("\n") else f"{line}\n\\ No newline at end of file\n" for line in changes]
     header, body = "".join(lines[:2]), "".join(lines[2:])
+    if any(len(side) == 1 and is_secret_value(path.rpartition("/")[2], side[0].strip()) for side in (old, new)):
+        body = re.sub(r"(?m)^([-+ ]).+", rf"\1{MASK}", body)  # the file of a flag, which its name gives away
     return (header + masked_diff(body, mask)).translate(_VISIBLE)
 
 

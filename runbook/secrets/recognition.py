@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 
 from runbook.secrets import literals
 from runbook.secrets.masking import has_secret_syntax
+from runbook.secrets.redaction import SHORTEST, register
 from runbook.secrets.words import has_code, is_certain_secret, is_path, is_secret_value
 
 _OPAQUE = re.compile(
@@ -21,6 +22,8 @@ _OPAQUE = re.compile(
 _OPTION = re.compile(r"""(?<!\S)(-[\w.-]+)=([^\s'"]+)""")
 _DOTTED_NAME = re.compile(r"\.(?=key|digest)", re.IGNORECASE)
 _DEEPEST = 100
+_ORDINARY = re.compile(r"[0-9.]+|(?:[a-z]++[-_./])*+[a-z0-9]*")
+"""A number, an address, or a name such as `shop-k8s`."""
 
 
 def is_plain_secret(name: str, value: object) -> bool:
@@ -97,12 +100,20 @@ def telling_parts(name: str, value: object) -> Iterator[str]:
             yield text
             yield from telling_parts(name, data)
             return
-        spans = () if is_secret_value(name, text) else literals.spans(text, ())
+        is_whole = is_secret_value(name, text)
+        spans = () if is_whole else literals.spans(text, ())
         for start, end in spans or [(0, len(text))]:
-            if has_code(text[start:end]):
+            if has_code(text[start:end]) or (is_whole and not _ORDINARY.fullmatch(text)):
                 yield text[start:end]
             elif before := text[:start].rstrip():
                 yield text[before.rfind(" ") + 1 : end]
+
+
+def register_guessed(name: str, value: object) -> None:
+    """Mask the secrets in a value in every output of this process. A bare word is left to the rules for its name."""
+    for part in telling_parts(name, value):
+        if len(part) >= SHORTEST and part.isprintable():
+            register(part)
 
 
 def _fields(data: Mapping[str, object]) -> list[tuple[str, object]]:

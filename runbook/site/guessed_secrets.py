@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from runbook.secrets import MASK, SHORTEST, register
+from runbook.secrets import MASK
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import looks_secret, where_secrets_belong
 from runbook.site.schema import SiteParameters
@@ -30,12 +30,10 @@ class GuessedSecret:
         return (*self.section, self.name), "looks like a secret, and is masked in output and records", hint
 
     def register(self) -> None:
-        """Mask it in every output of this process. A bare word is left to the rules that go by the setting's name."""
-        from runbook.secrets.recognition import telling_parts  # compiles patterns that most sites do not need
+        """Mask it in every output of this process."""
+        from runbook.secrets.recognition import register_guessed  # compiles patterns that most sites do not need
 
-        for part in telling_parts(self.name, self.value):
-            if len(part) >= SHORTEST and part.isprintable():
-                register(part)
+        register_guessed(self.name, self.value)
 
     def mask_in(self, parameters: Any) -> None:
         """Replace the value in the data of a site."""

@@ -25,6 +25,7 @@ from runbook.operations.adopt.reports import USUAL_PORTS, DaemonAnswer
 from runbook.operations.adopt.survey import (
     DaemonSurvey,
     HostSurvey,
+    RefusedLogin,
     machines,
     survey,
     with_url,
@@ -306,7 +307,9 @@ def _visit(discovery: Discovery, access: Access, addresses: Sequence[str]) -> No
     if not discovery.surveys and not any(host.leader_flags for host in surveys):  # no process leads to the others
         surveys = [host.probed(access.site([host.login])) for host in surveys]
     discovery.add(surveys)
-    missing = (address for address in failed if not discovery.host(address))
+    missing = [address for address in failed if not discovery.host(address)]
+    if access.password:  # under each of its names, the host would count another failure
+        missing = [address for address in missing if not isinstance(failed[address], RefusedLogin)]
     meant = {name: address for address in missing for name in discovery.names.get(address, ())}
     answers = (result for result in _surveys(access, list(meant)).values() if isinstance(result, HostSurvey))
     # On this machine, the name may be that of another host.

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Any, TypeVar
 
-from runbook.errors import StepFailed
+from runbook.errors import AuthenticationRefused, StepFailed
 from runbook.facts import Found, HostFacts, Unknown
 from runbook.facts.daemons import ProcessSearch
 from runbook.facts.docker import DAEMON_NAMES, DAEMON_WORD, daemon_json
@@ -419,7 +419,17 @@ def survey(hosts: Hosts) -> dict[str, HostSurvey | str]:
     """Return the survey of each host by its address, or the reason why there is none. `hosts.site` is preliminary."""
     logins = {host.name: host.address for host in hosts}
     surveys = hosts.examine(lambda host: HostSurvey.read(hosts.site, logins[host.name], host))
-    return {logins[name]: str(result) if isinstance(result, Unknown) else result for name, result in surveys.items()}
+    return {
+        logins[name]: _reason(result) if isinstance(result, Unknown) else result for name, result in surveys.items()
+    }
+
+
+class RefusedLogin(str):
+    """The reason why a host has no survey, if the host has refused the login."""
+
+
+def _reason(result: Unknown) -> str:
+    return RefusedLogin(result) if isinstance(result.error, AuthenticationRefused) else str(result)
 
 
 def machines(hosts: Hosts, names: Iterable[str] = ()) -> dict[str, MachineReport]:

@@ -123,14 +123,10 @@ class Authentication:
         else:
             send = partial(transport.auth_interactive, user, _Answers(password))
         try:
-            with passwords.attempt(self._account(transport), password):
-                further = _ask(transport, send)
+            with passwords.attempt(self._account(transport), password, PasswordRefused):
+                further = _sent(transport, send)
         except passwords.RefusedBefore:
             raise PasswordRefused("its sshd did not accept the password, which is not sent again") from None
-        except PasswordRefused:
-            raise
-        except paramiko.AuthenticationException as error:
-            raise PasswordRefused("its sshd did not accept the password") from error
         if further:
             raise SecondFactor(further, "password")
 
@@ -158,6 +154,17 @@ class _Answers:
             raise PasswordRefused(f"its sshd asks for more than the password: {questions}")
         self._is_sent = True
         return [self._password]
+
+
+def _sent(transport: paramiko.Transport, send: Callable[[], list[str]]) -> list[str]:
+    """Like `_ask`, for a password. Raises PasswordRefused, but not for a connection that merely broke."""
+    try:
+        return _ask(transport, send)
+    except paramiko.AuthenticationException as error:
+        has_answered = transport.is_active() or getattr(transport, "farewell", "")
+        if has_answered and not isinstance(error, PasswordRefused):
+            raise PasswordRefused("its sshd did not accept the password") from error
+        raise
 
 
 def _ask(transport: paramiko.Transport, request: Callable[[], list[str]]) -> list[str]:

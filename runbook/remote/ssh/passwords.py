@@ -44,11 +44,11 @@ def one_command() -> Iterator[None]:
 
 
 @contextmanager
-def attempt(account: str, password: str) -> Iterator[None]:
-    """Let the `with` block send a password to an account. If the block raises, the password counts as refused.
+def attempt(account: str, password: str, refusal: type[Exception]) -> Iterator[None]:
+    """Let the `with` block send a password to an account, while other attempts wait. It raises `refusal` for one.
 
-    Until one attempt has succeeded, the others wait for it. Raises RefusedBefore, and OSError if the memory cannot be
-    written; the block does not run then.
+    A first attempt without an outcome counts as refused too: the host may have counted it. Raises RefusedBefore, and
+    OSError if the memory cannot be written; the block does not run then.
     """
     key = os.environ.get(VARIABLE) or _OWN_KEY
     directory = _directory(key)
@@ -59,13 +59,11 @@ def attempt(account: str, password: str) -> Iterator[None]:
         outcomes = path.read_bytes()
         if outcomes.endswith(_REFUSED):
             raise RefusedBefore
-        if outcomes:
-            fcntl.flock(history, fcntl.LOCK_UN)
-        else:
+        if not outcomes:
             history.write(_REFUSED)  # stays the outcome if this process is killed
         try:
             yield
-        except BaseException:
+        except refusal:
             history.write(_REFUSED)
             raise
         if not outcomes:

@@ -112,7 +112,10 @@ class SshSession:
         patience = patience or CONNECT_TIMEOUT
         if deadline is not None:
             patience = min(patience, _left(deadline))
-        limit = time.monotonic() + time_limits.to_answer(patience, self.login.connect_timeout)
+        seconds = time_limits.to_answer(patience, self.login.connect_timeout)
+        if self._reached:  # a short ConnectTimeout must not cut the wait for an sshd that restarts
+            seconds = max(seconds, patience)
+        limit = time.monotonic() + seconds
         with self._turn:
             if self._is_connected:
                 return

@@ -19,12 +19,12 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileText, FileTree
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
-from runbook.secrets import mask_arguments
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.desired import declared_settings
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flag_source import is_variable
+from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.daemon.znodes import MESOS
 from runbook.services.mesos.resources import show
@@ -267,8 +267,8 @@ def flag_differences(
         if re.match(r"file://|(?s:\w+( \{|: .*\n))", reported or "") or same_value(name, value, reported):
             continue
         if not (host and same_machines(host, name, reported or "", value)):
-            current = "not set" if reported is None else mask_arguments(reported)
-            differences.append(f"--{name} is {current}, expected {mask_arguments(value)}")
+            current = "not set" if reported is None else shown(hidden(name, reported))
+            differences.append(f"--{name} is {current}, expected {shown(hidden(name, value))}")
     return differences
 
 

@@ -456,6 +456,8 @@ class _Interface(paramiko.ServerInterface):
 
     def check_auth_password(self, username: str, password: str) -> int:
         self.server.passwords.append(password)
+        if self.server.faults.end_logins:
+            self.transport.sock.close()
         return paramiko.AUTH_SUCCESSFUL if password == self.server.password else paramiko.AUTH_FAILED
 
     def check_auth_interactive(self, username: str, _submethods: str) -> paramiko.InteractiveQuery:

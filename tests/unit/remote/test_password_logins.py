@@ -96,9 +96,16 @@ def test_a_refusal_holds_for_one_host_and_one_password(fleet, monkeypatch):
 def test_a_password_that_was_changed_during_the_command_is_refused_once(fleet):
     log_in(fleet)
     fleet["node1"].password = "another one"
-    refusal(fleet)
-    refusal(fleet)
+    run_concurrently(lambda _: refusal(fleet), range(4))
     assert fleet["node1"].passwords == [RIGHT, RIGHT]
+
+
+def test_a_connection_that_breaks_does_not_make_an_accepted_password_a_refused_one(fleet):
+    log_in(fleet)
+    fleet["node1"].faults.end_logins = True
+    assert "did not accept" not in refusal(fleet).message
+    fleet["node1"].faults.end_logins = False
+    log_in(fleet)
 
 
 def test_the_next_command_tries_again_and_leaves_nothing(fleet, monkeypatch, tmp_path):

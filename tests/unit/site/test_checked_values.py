@@ -81,7 +81,7 @@ def test_what_a_running_daemon_may_have_loads(entry: str, value: str) -> None:
     assert load(found(entry, value)).without_effect() == []
 
 
-@pytest.mark.parametrize("value", ["mailto:a@example.org, b@example.org", "'mailto: a@example.org ,b@example.org'"])
+@pytest.mark.parametrize("value", ["mailto:a@example.org, b@example.org", "'mailto: a@example.org ,b@example.org,'"])
 def test_blanks_around_addresses_are_dropped(value: str) -> None:
     assert words_of(load(f"notify: {value}").notify)[-2:] == ["a@example.org", "b@example.org"]
 

@@ -10,8 +10,10 @@ import pytest
 
 from runbook.errors import ParameterError
 from runbook.operations.bundle.screening import _places
+from runbook.remote.diff import unified_diff
 from runbook.secrets import mask, mask_message, redact, redaction, register
 from runbook.secrets.recognition import may_hold_secret
+from runbook.services.common.daemon.hiding import hidden
 from runbook.site import Site
 
 TOKEN = "q8Zr3LmXw7Tn2VbK5sYd9HcJ"
@@ -104,3 +106,20 @@ def test_a_certain_secret_is_refused(field: str, value: object) -> None:
     with pytest.raises(ParameterError, match="the value is a secret") as caught:
         load(field, value)
     assert "tiger" not in str(caught.value)
+
+
+@pytest.mark.parametrize("value", ["Summer2016!", "k3j-9fz-Qx7-pp2", "K3J9-9FZA-QX7B-PP2C"])
+def test_a_guessed_value_that_is_no_word_is_masked_without_its_name(value: str) -> None:
+    load("mesos.master.flags.db_pw", value)
+    assert redact(f"it has {value}") == "it has ***"
+
+
+def test_a_value_that_only_the_host_still_has_is_masked_once_it_was_read() -> None:
+    modules = '{"parameters": [{"key": "db_pw", "value": "tiger"}]}'
+    hidden("modules", modules)
+    assert "tiger" not in unified_diff("/etc/mesos-master/modules", modules.encode(), None)
+
+
+def test_the_diff_of_a_flag_file_that_is_named_like_a_secret_shows_no_value() -> None:
+    diff = unified_diff("/etc/mesos-master/db_pw", b"tiger\n", b"lion\n")
+    assert diff.endswith("-***\n+***\n")

@@ -7,14 +7,20 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from runbook._util.hashing import sha256
 from runbook.secrets import MASK, mask_arguments
+from runbook.secrets.recognition import register_guessed
 from runbook.secrets.words import is_secret_value, names_secret
 from runbook.services.common.daemon.start_script import UNKNOWN
 
 
 def hidden(name: str, value: str) -> str:
-    """Return a value on one line, or its hash if `name` is that of a secret."""
+    """Return a value on one line, or its hash if `name` is that of a secret.
+
+    What looks like a secret is masked from now on: the parameters may no longer have it, and a diff will.
+    """
     if UNKNOWN in value:
         return UNKNOWN
+    if not value.startswith("secret:"):
+        register_guessed(name, value)
     is_secret = names_secret(name) or is_secret_value(name, value)
     if is_secret and not re.fullmatch("secret:[0-9a-f]{64}", value):
         return f"secret:{sha256(value.encode())}"

@@ -26,6 +26,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
 from runbook.services.common.daemon.desired import declared_settings
+from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.protection import without_digest
 from runbook.services.common.daemon.spellings import resolved_on, same_machines, why_peers_miss
 from runbook.services.common.http.client import join_failures
@@ -416,8 +417,8 @@ def _other_flags(site: Site, reported: Sequence[tuple[str, Any]]) -> list[str]:
         expected = [setting.value for settings in declared if (setting := settings.get(name))]
         all_declare_it = bool(expected) and len(expected) == len(declared)
         if all_declare_it and text not in expected:
-            shown = "not set" if value is None else mask(text)
-            differences.append(f"--{name} is {shown}, expected {mask(expected[0])}")
+            current = "not set" if value is None else shown(hidden(name, text))
+            differences.append(f"--{name} is {current}, expected {shown(hidden(name, expected[0]))}")
     return differences
 
 
