@@ -82,7 +82,10 @@ def _wrong_upload(
         actual = file_sha256(upload.file)
     except OSError as error:
         message = f"{upload.file} cannot be read: {error.strerror}"
-        yield file.problem((*location, "file"), message, "put the file there, or correct the path")
+        hint = "put the file there, or correct the path"
+        if upload.sha256 == UNKNOWN_SHA256 and location[0] == "images":
+            hint = "create it with `runbook images save`; only a host that lacks the image needs the file"
+        yield file.problem((*location, "file"), message, hint)
         return
     if actual != upload.sha256:
         message = f"{upload.file} has another SHA-256: {actual}"

@@ -16,6 +16,15 @@ from runbook.remote.ssh.login import Login
 
 PASSWORD_METHODS = ("password", "keyboard-interactive")
 """The methods that take a password, in order of preference. With the second, sshd passes on the questions of PAM."""
+_NOT_SENT_AGAIN = "its sshd did not accept the password, which is not sent again"
+
+
+def password_hint(login: Login) -> str:
+    """Return the hint for a password that the host has refused."""
+    return (
+        f"check the password in {login.password}, and on the host PermitRootLogin and the account "
+        f"(`faillock --user {login.user}`, `chage -l {login.user}`); a new command tries the password once more"
+    )
 
 
 class SecondFactor(paramiko.AuthenticationException):
@@ -39,7 +48,7 @@ class Authentication:
     """Logs in with the keys and the password of a login; an `auth_strategy` for paramiko's client.
 
     Raises AuthenticationRefused, before any connection is opened, if `login.key` is not the file of a key, or if the
-    password cannot be fetched.
+    password cannot be fetched, or if this login has failed with it earlier in the command.
     """
 
     def __init__(self, login: Login, timeout: float) -> None:
@@ -49,13 +58,20 @@ class Authentication:
             self._password = login.password.resolve() if login.password else None
         except SecretError as error:
             raise AuthenticationRefused(f"no password for {login}: {error.message}", error.hint) from error
+        self._means = f"{login} with {login.key}"
+        if self._password is not None and passwords.has_given_up(self._means, self._password.reveal()):
+            raise AuthenticationRefused(f"{login} refused the login: {_NOT_SENT_AGAIN}", password_hint(login))
 
     def authenticate(self, transport: paramiko.Transport) -> None:
         """Log in. Raises paramiko's errors or those of this module, or AuthenticationRefused without a usable key."""
         if self._password is None:
             self._with_keys(transport)
-        else:
+            return
+        try:
             self._with_allowed_methods(transport)
+        except PasswordRefused:
+            passwords.give_up(self._means, self._password.reveal())
+            raise
 
     @property
     def skipped(self) -> str:
@@ -126,7 +142,7 @@ class Authentication:
             with passwords.attempt(self._account(transport), password, PasswordRefused):
                 further = _sent(transport, send)
         except passwords.RefusedBefore:
-            raise PasswordRefused("its sshd did not accept the password, which is not sent again") from None
+            raise PasswordRefused(_NOT_SENT_AGAIN) from None
         if further:
             raise SecondFactor(further, "password")
 

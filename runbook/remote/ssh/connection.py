@@ -15,7 +15,14 @@ import paramiko
 
 from runbook.errors import AuthenticationRefused, HostKeyChanged, HostKeyUnknown, HostUnreachable, LoginTimeout
 from runbook.remote.ssh import channels, time_limits
-from runbook.remote.ssh.authentication import PASSWORD_METHODS, Authentication, NoAnswer, PasswordRefused, SecondFactor
+from runbook.remote.ssh.authentication import (
+    PASSWORD_METHODS,
+    Authentication,
+    NoAnswer,
+    PasswordRefused,
+    SecondFactor,
+    password_hint,
+)
 from runbook.remote.ssh.known_hosts import HostKeyPolicy, KnownKeys, known_keys, place_for_key
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.proxy import ProxySocket
@@ -148,10 +155,7 @@ def _refusal(login: Login, transport: Transport, error: Exception) -> tuple[str,
     """Return the cause of a refused login (empty if unknown) and the hint."""
     key = getattr(transport.auth_handler, "private_key", None)
     if isinstance(error, PasswordRefused):
-        return str(error), (
-            f"check the password in {login.password}, and on the host PermitRootLogin and the account "
-            f"(`faillock --user {login.user}`, `chage -l {login.user}`); a new command tries the password once more"
-        )
+        return str(error), password_hint(login)
     if isinstance(error, SecondFactor):
         return (
             f"its sshd accepted the {error.accepted}, and also requires {' or '.join(error.methods)}",

@@ -50,10 +50,8 @@ def attempt(account: str, password: str, refusal: type[Exception]) -> Iterator[N
     A first attempt without an outcome counts as refused too: the host may have counted it. Raises RefusedBefore, and
     OSError if the memory cannot be written; the block does not run then.
     """
-    key = os.environ.get(VARIABLE) or _OWN_KEY
-    directory = _directory(key)
-    directory.mkdir(mode=0o700, exist_ok=True)
-    path = directory / _digest(key, f"{account}\0{password}")
+    path = _history(account, password)
+    path.parent.mkdir(mode=0o700, exist_ok=True)
     with open(path, "a+b", buffering=0) as history:
         fcntl.flock(history, fcntl.LOCK_EX)
         outcomes = path.read_bytes()
@@ -68,6 +66,21 @@ def attempt(account: str, password: str, refusal: type[Exception]) -> Iterator[N
             raise
         if not outcomes:
             history.write(_ACCEPTED)
+
+
+def give_up(login: str, password: str) -> None:
+    """Remember that a login has failed with this password and with every key. Call it after an `attempt`."""
+    _history(login, password).with_suffix(".failed").touch()
+
+
+def has_given_up(login: str, password: str) -> bool:
+    """Return whether `give_up` was called in this command. A further connection would only cost time and log lines."""
+    return _history(login, password).with_suffix(".failed").exists()
+
+
+def _history(account: str, password: str) -> Path:
+    key = os.environ.get(VARIABLE) or _OWN_KEY
+    return _directory(key) / _digest(key, f"{account}\0{password}")
 
 
 def _digest(key: str, text: str) -> str:

@@ -95,7 +95,8 @@ class SshSession:
         self._turn = threading.RLock()
         self._connection: fabric.Connection | None = None
         self._reached = False
-        self._logged_in_at = 0.0
+        self.logged_in_at = 0.0
+        """The `time.monotonic()` at which the last login ended."""
 
     def without_sudo(self) -> SshSession:
         """Return a new session to this host whose scripts run as the login's user. The caller closes it."""
@@ -124,7 +125,7 @@ class SshSession:
             except HostUnreachable as error:
                 self._connection = self._retried(error, limit)
             self._reached = True
-            self._logged_in_at = time.monotonic()
+            self.logged_in_at = time.monotonic()
 
     def _retried(self, failure: HostUnreachable, limit: float) -> fabric.Connection:
         """Try again after the first attempt failed, unless the cause is permanent. Raises the last attempt's error."""
@@ -236,7 +237,7 @@ class SshSession:
                 connection.transport.close()
 
         with self._turn:
-            deadline += max(0.0, self._logged_in_at - called)  # this call has waited for the login of another
+            deadline += max(0.0, self.logged_in_at - called)  # this call has waited for the login of another
             if time.monotonic() >= deadline:
                 raise self._timed_out(reader.close())
             with Watchdog(deadline, end) as watchdog:

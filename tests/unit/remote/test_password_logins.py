@@ -85,6 +85,13 @@ def test_the_processes_of_a_command_share_a_refusal(fleet, monkeypatch):
     assert fleet["node1"].passwords == [WRONG]
 
 
+def test_a_login_that_has_failed_opens_no_further_connection(fleet, monkeypatch):
+    monkeypatch.setenv("LOGIN", WRONG)
+    refusal(fleet)
+    monkeypatch.setattr(paramiko.SSHClient, "connect", lambda *_, **__: pytest.fail("it has connected"))
+    assert "not sent again" in refusal(fleet).message
+
+
 def test_a_refusal_holds_for_one_host_and_one_password(fleet, monkeypatch):
     fleet["node1"].password = "another one"
     refusal(fleet)

@@ -1,12 +1,15 @@
 """A host that has answered gets time to authenticate, on every route. ConnectTimeout limits the wait before."""
 
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import AuthenticationRefused, LoginTimeout, ParameterError
+from runbook.remote import probes
+from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import connection, routes, time_limits, tunnel
 from runbook.remote.ssh.login import Login
 from runbook.services.common.http.client import Endpoint, Timeouts
@@ -34,6 +37,14 @@ def test_a_login_does_not_count_against_the_deadline_of_any_script_that_waits_fo
     with fleet.session() as session:
         frames = run_concurrently(lambda _: ask(session, "echo in", LIMIT), range(2))
     assert [frame.out for frame in frames] == ["in\n", "in\n"]
+
+
+def test_a_login_does_not_blur_the_reading_of_a_clock(fleet):
+    with Hosts(fleet.site()) as hosts:
+        output = hosts.run(probes.timed("true"))["node1"]
+        logged_in_since = time.monotonic() - hosts.session("node1").logged_in_at
+    least, most = probes.ahead(output)
+    assert least <= 0 <= most <= logged_in_since
 
 
 def test_a_bastion_gets_time_too(fleet):
