@@ -9,7 +9,6 @@ import pytest
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import AuthenticationRefused, LoginTimeout, ParameterError
 from runbook.remote import probes
-from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import connection, routes, time_limits, tunnel
 from runbook.remote.ssh.login import Login
 from runbook.services.common.http.client import Endpoint, Timeouts
@@ -40,7 +39,7 @@ def test_a_login_does_not_count_against_the_deadline_of_any_script_that_waits_fo
 
 
 def test_a_login_does_not_blur_the_reading_of_a_clock(fleet):
-    with Hosts(fleet.site()) as hosts:
+    with fleet.hosts() as hosts:
         output = hosts.run(probes.timed("true"))["node1"]
         logged_in_since = time.monotonic() - hosts.session("node1").logged_in_at
     least, most = probes.ahead(output)
