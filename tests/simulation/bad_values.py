@@ -15,7 +15,7 @@ from runbook.remote.engine.rollback import Rollback, RollbackReport
 from runbook.remote.engine.undo_log import UndoLog
 
 from .invariants import require
-from .model import EXITS, HANGS, Cluster, Host
+from .model import EXITS, HANGS, MASTER, ZOOKEEPER, Cluster, Host
 from .moves import Command, Edit, Incident, Move
 
 if TYPE_CHECKING:
@@ -26,6 +26,8 @@ EDITS = {
     "2": [Edit("cluster", f"c{value}") for value in (EXITS, HANGS)],
     "3": [Edit("timeout", f"{value}mins") for value in (EXITS, HANGS)],
 }
+VOTING = {"1": (ZOOKEEPER, Edit("sync_limit", 6)), "2": (MASTER, Edit("cluster", "b"))}
+"""The daemons that have a quorum, and a harmless edit that restarts them."""
 
 
 def turn(
@@ -39,6 +41,15 @@ def turn(
     if simulation.runs[-1].crashed:
         yield Command(again="resume", crash_after=choose([0, 1, 2, 3]))
     if simulation.runs[-1].crashed:
+        yield Command(again="resume")
+
+
+def turn_with_a_second_fault(choose: Callable[[Sequence[Any]], Any], subject: str) -> Iterator[Move]:
+    """Yield a harmless value. A daemon that restarts with it seems to fail, and a second one ends at that moment."""
+    daemon, edit = VOTING[subject]
+    yield edit
+    yield Command(meanwhile=Incident("strand", daemon=daemon), when=choose([4, 5, 6]))  # the three files come first
+    if choose([False, True]):
         yield Command(again="resume")
 
 

@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from .invariants import require
-from .model import MYID, STATE, Cluster
+from .model import MYID, STATE, ZOO_CFG, Cluster
 
 Place = tuple[str, str]
 Contents = dict[Place, Any]
@@ -47,6 +47,8 @@ def contents_of(cluster: Cluster, hosts: Iterable[str]) -> Contents:
     for name in hosts:
         files = cluster.hosts[name].files.items()
         contents |= {(name, path): text for path, text in files if path.startswith("/etc/") or path == MYID}
+        if MYID not in cluster.hosts[name].files:  # it is no member, so no override names its conf_dir
+            contents.pop((name, ZOO_CFG), None)
     return contents
 
 

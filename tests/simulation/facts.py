@@ -25,6 +25,7 @@ from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, H
 from runbook.services.common.daemon.start_script import Shell
 from tests.support.models.host import ModelHost
 
+from .invariants import check_overrides
 from .model import FIRST_MESOS, LOG, MASTER, PACKAGE, SLAVE, SNAPSHOTS, ZOO_CFG, ZOOKEEPER, Cluster, Host, Process, Task
 from .network import EPOCH, NotModelled
 
@@ -51,6 +52,7 @@ class Shown(ModelHost):
 
     def answer(self, fact: AnyFact) -> Any:
         if fact not in self._answers:
+            check_overrides(self.name, repr(fact))
             try:
                 self._answers[fact] = super().answer(fact)
             except NotImplementedError as error:

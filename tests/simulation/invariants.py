@@ -10,12 +10,14 @@ from itertools import permutations
 from typing import Any
 
 from .model import FIRST_MESOS, IP, IP_COMMAND, MASTER, SLAVE, URL, ZOOKEEPER, Cluster, Process, Task, znode_in
+from .overrides import DECOY, DECOY_PORTS
 from .parameters import Parameters, nodes
 
 Entry = dict[str, Any]
 
 APP_GATES = frozenset({"change-app", "delete-app", "move-app-data", "restart-stateful-app"})
 """The gates that are about a whole app. To name the app there is to name its tasks."""
+_SITE_WIDE = re.compile(rf"{DECOY}[\w/.-]*|(?:^|[:=])(?:{'|'.join(map(str, DECOY_PORTS.values()))})\b")
 
 
 class Violation(BaseException):
@@ -29,6 +31,12 @@ class Violation(BaseException):
 def require(holds: object, invariant: str, text: str) -> None:
     if not holds:
         raise Violation(invariant, text)
+
+
+def check_overrides(host: str, text: str) -> None:
+    """A script, fact, file or address of a host has no site-wide directory or port: each host overrides them."""
+    if value := _SITE_WIDE.search(text):
+        raise Violation("overrides", f"the site-wide value {value[0]} is used for {host}")
 
 
 def check_data(cluster: Cluster) -> None:

@@ -24,6 +24,20 @@ def _of_master(files: dict[str, str]) -> dict[str, str]:
     return {path: text for path, text in files.items() if "slave" not in path and "zookeeper" not in path}
 
 
+def _strand(cluster: Cluster, daemon: str) -> None:
+    """After a restart, this makes the product roll back a daemon that votes, while a second one is down."""
+    running = cluster.running(daemon)
+    if not running:
+        return
+    newest = max(running, key=lambda name: running[name].started)
+    cluster.hosts[newest].silent[daemon] = "timeout"
+    for name, process in running.items():
+        leads = name == cluster.zookeeper_leader if daemon == ZOOKEEPER else process.pid == cluster.master_leader
+        if name != newest and not leads:
+            cluster.stop(cluster.hosts[name], daemon)
+            return
+
+
 @dataclass(frozen=True, repr=False)
 class Setup:
     """The beginning of a scenario.
@@ -60,6 +74,7 @@ class Incident:
     | --- | --- |
     | `kill` | the daemon on the host ends |
     | `timeout`, `cut` | it works, but does not answer the operator's machine |
+    | `strand` | the daemon of this kind that started last times out, and another one that does not lead ends |
     | `spoil` | after its next start it runs, but does not take part |
     | `firewall` | nothing on the host answers the operator's machine |
     | `forbid`, `sever` | the SSH server of the host, or of every host, forbids or loses tunnels; scripts still run |
@@ -94,6 +109,8 @@ class Incident:
                 cluster.stop(host, self.daemon)
             case "timeout" | "cut":
                 host.silent[self.daemon] = self.kind
+            case "strand":
+                _strand(cluster, self.daemon)
             case "spoil":
                 host.spoiled.add(self.daemon)
             case "firewall":

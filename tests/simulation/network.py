@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from typing import Any
 
+from .invariants import check_overrides
 from .model import FRAMEWORK, MASTER, SLAVE, TASK_CPUS, ZOOKEEPER, App, Cluster, Host, Task, address_of
 from .parameters import PORTS
 
@@ -28,6 +29,7 @@ class NotModelled(BaseException):
 def connect(cluster: Cluster, address: str, port: int) -> tuple[Host, str]:
     """Return the host and the daemon that accept a connection. Raises TimeoutError and ConnectionRefusedError."""
     host = cluster.at[address]
+    check_overrides(host.name, f"{address}:{port}")
     daemon = ZOOKEEPER if port in (2888, 3888) else PORTS[port]
     if host.lost or host.firewalled or host.silent.get(daemon) == "timeout":
         raise TimeoutError("timed out")

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields
 
 from .model import FIRST_MESOS, MASTER, RESOURCES, SLAVE, TASK_CPUS, ZOO_CFG, ZOOKEEPER, Cluster, address_of
+from .overrides import DECOY, DECOY_PORTS, init_limit_of, overrides_of
 
 NODES = tuple(f"node{number}" for number in range(1, 7))
 MYSQL = "/mysql"
@@ -85,15 +86,19 @@ class Parameters:
         for name in self.hosts:
             roles = [role for role, digits in holders.items() if name[-1] in digits]
             myid = f", myid: {name[-1]}" if "zookeeper" in roles else ""
-            lines.append(f"- {{name: {name}, address: {address_of(name)}, roles: [{', '.join(roles)}]{myid}}}")
+            lines.append(
+                f"- {{name: {name}, address: {address_of(name)}, roles: [{', '.join(roles)}]{myid}, "
+                f"overrides: {json.dumps(overrides_of(name, roles))}}}"
+            )
         znode = "" if self.zk_path == "/mesos" else f"zk_path: {self.zk_path}, "
         lines += [
-            f"zookeeper: {{sync_limit: {self.sync_limit}, conf_dir: /etc/zookeeper/conf, "
-            "data_dir: /var/lib/zookeeper}",
+            f"zookeeper: {{sync_limit: {self.sync_limit}, conf_dir: {DECOY}/conf, data_dir: {DECOY}/data, "
+            f"log_dir: {DECOY}/zookeeper-logs, pid_dir: {DECOY}/pid}}",
             "open_ports: 1-65535",
-            "marathon: {http_port: 8080}",
+            f"marathon: {{http_port: {DECOY_PORTS['marathon']}}}",
             f"mesos: {{version: {self.mesos}, cluster: {self.cluster}, {znode}"
-            f"master: {{port: 5050, work_dir: /var/lib/mesos}}, slave: {{port: 5051, "
+            f"master: {{port: {DECOY_PORTS['master']}, work_dir: {DECOY}/master, log_dir: {DECOY}/mesos-logs}}, "
+            f"slave: {{port: {DECOY_PORTS['slave']}, work_dir: {DECOY}/slave, "
             f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
             f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",
         ]
@@ -122,6 +127,8 @@ class Parameters:
                     yield f"ZooKeeper on {name} runs with other members"
                 elif f"syncLimit={self.sync_limit}\n" not in members[name].files[ZOO_CFG]:
                     yield f"ZooKeeper on {name} runs with another syncLimit"
+                elif f"initLimit={init_limit_of(name)}\n" not in members[name].files[ZOO_CFG]:
+                    yield f"ZooKeeper on {name} runs with another initLimit"
         if "2" in chapters:
             masters = cluster.ready(MASTER)
             for name in nodes(self.masters):

@@ -49,7 +49,7 @@ from runbook.services.syslog import steps as syslog
 from runbook.site import Site
 
 from . import bad_values, facts, network, shell
-from .invariants import Entry, check_data
+from .invariants import Entry, check_data, check_overrides
 from .model import Cluster, Host, Refused
 from .network import NotModelled
 from .znodes import Kazoo
@@ -129,6 +129,7 @@ def _read_stream(session: SshSession, script: str, label: str, **options: object
     host = World.process.cluster.hosts[session.name]
     if host.lost or host.firewalled:
         raise HostUnreachable(f"{host.name}: no answer") from TimeoutError()
+    check_overrides(host.name, script)
     yield shell.archive(host, script)
 
 
@@ -151,6 +152,7 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     if batch := World.batches.get(piece.text):
         model = _shown(process.cluster, host)
         return _Answered(status=0, answers={fact: model.answer(fact) for fact in batch.facts})
+    check_overrides(host.name, piece.text)
     if run is None:
         return Frame(shell.answer(process.cluster, host, piece.text), status=0)
     kind, _, index = piece.key.partition("-")

@@ -30,6 +30,7 @@ from runbook.steps.permissions import ClosedToOthers
 from runbook.steps.units import PackagedUnit, SafePaths
 
 from .facts import container_of
+from .invariants import check_overrides
 from .model import (
     PACKAGE,
     SLAVE,
@@ -63,6 +64,7 @@ def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
             if change.content is None:
                 cluster.remove(host, step.path)
             else:
+                check_overrides(host.name, change.content.decode())
                 cluster.write(host, step.path, change.content.decode())
             if isinstance(step, File):
                 host.modes[step.path] = int(step.mode, 8)

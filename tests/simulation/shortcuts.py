@@ -14,9 +14,9 @@ from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
 from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.hosts import Hosts
-from runbook.rollout import outline
+from runbook.rollout import outline, shared_facts
 from runbook.services.common import typed_table
-from runbook.services.common.daemon import addresses
+from runbook.services.common.daemon import addresses, hiding
 from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.configuration import desired_master
 from runbook.services.mesos.master.checks import MasterEnsemble
@@ -80,7 +80,7 @@ def _content(frame: Any) -> object:
 
 
 _FUNCTIONS = {
-    **{function: functools.cache(function) for function in (check_name, check_path)},
+    **{function: functools.cache(function) for function in (check_name, check_path, hiding.hidden)},
     **{
         function: _remembered(function, _identities)
         for function in (
@@ -100,6 +100,7 @@ _METHODS = [
     (config.ServerLine, "parse", functools.cache(config.ServerLine.parse)),
     *((kind, "ask", _observation(kind.ask)) for kind in (Ensemble, MasterEnsemble, Registrations)),
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
+    (shared_facts, "astuple", functools.cache(shared_facts.astuple)),
     (store, "version", functools.cache(store.version)),
     (configuration, "_files", _of_bytes(configuration._files)),
     (ProcessIdentity, "here", functools.cache(ProcessIdentity.here)),

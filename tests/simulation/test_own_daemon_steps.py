@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -15,6 +16,7 @@ from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
 from runbook.services.guarding.step import JudgedStep
+from runbook.site import HostParameters
 from runbook.steps import File, Package, Service
 
 from . import commands, facts, shell
@@ -28,6 +30,7 @@ from .simulation import Simulation, _file, simulated
 LIMITS = "/etc/limits"
 ALIASES = {"mesos-master.service": MASTER, "leader": MASTER, "mesos-agent": SLAVE, "zookeeper-server": ZOOKEEPER}
 Own = Callable[..., Run]
+Check = Callable[[HostParameters], CheckOutcome]
 
 
 class OwnService(Service):
@@ -63,13 +66,21 @@ def own(simulation: Simulation) -> Iterator[Own]:
         model.units |= {alias: model.units[unit] for alias, unit in ALIASES.items()}
         return model
 
-    def run(steps: list[Step], rolling: bool = False, plan: Run | None = None, **options: str) -> Run:
+    def run(
+        steps: list[Step],
+        rolling: bool = False,
+        plan: Run | None = None,
+        checks: dict[str, Check] | None = None,
+        **options: Any,
+    ) -> Run:
         class OwnChapter(Chapter):
             number, title = "2", "Own"
 
             @section("2.1", "Steps")
             def steps(self) -> None:
-                if rolling:
+                if checks:
+                    self.hosts().rolling(steps, **checks)
+                elif rolling:
                     self.hosts().rolling(steps, until=lambda host: CheckOutcome(True, "unchecked"))
                 else:
                     self.hosts().apply(steps)
@@ -182,3 +193,30 @@ def test_a_glob_in_the_name_does_not_hide_an_upgrade_of_zookeeper(own: Own) -> N
     run = own([Package("zookeeper*", "3.4.9-1")])
     assert "cannot tell which package" in str(run.error)
     assert not changed(run)
+
+
+@pytest.mark.parametrize("second_is_down", [False, True])
+def test_a_rollback_ends_a_process_only_if_the_check_before_holds(
+    simulation: Simulation, own: Own, second_is_down: bool
+) -> None:
+    """Slaves have no quorum, so only the chapter's own check protects the one that still runs."""
+    cluster = simulation.cluster
+
+    def others_run(host: HostParameters) -> CheckOutcome:
+        others = cluster.running(SLAVE).keys() - {host.name}
+        return CheckOutcome(len(others) == 2, f"{len(others)} other slaves run")
+
+    def has_no_limits(host: HostParameters) -> CheckOutcome:
+        return CheckOutcome(LIMITS not in cluster.running(SLAVE)[host.name].files, "it must run without limits")
+
+    def until(host: HostParameters) -> CheckOutcome:
+        outcome = has_no_limits(host)
+        if second_is_down and not outcome.holds:
+            Incident("kill", "node2", SLAVE).happen(cluster)
+        return outcome
+
+    run = own(restart(SLAVE), checks={"before": others_run, "until": until})
+    assert changed(run) == ["node1"]
+    assert LIMITS not in cluster.hosts["node1"].files
+    assert (LIMITS in cluster.running(SLAVE)["node1"].files) == second_is_down
+    assert ("1 other slaves run" in str(run.error)) == second_is_down

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from .bad_values import EDITS
+from .bad_values import EDITS, VOTING
 from .commands import Run
 from .model import MASTER, ZOOKEEPER
 from .moves import Command, Incident, Setup
@@ -30,6 +30,39 @@ def test_a_daemon_that_runs_and_is_silent_is_restarted(chapter: str, daemon: str
     simulation.play(Command(meanwhile=Incident("timeout", host, daemon), when=4))  # after three files and its restart
     assert (host, f"rollback of service {daemon}") in simulation.runs[-1].judge.changes
     assert simulation.cluster.ready(daemon)[host].files == before
+
+
+def _strand(chapter: str, members: str) -> tuple[Simulation, str]:
+    """Apply a harmless value. The first daemon that restarts is silent, and a second one ends. Return the first."""
+    simulation = Simulation(Setup(chapter, Parameters(zookeepers=members, masters=members)), Counter())
+    daemon, edit = VOTING[chapter]
+    simulation.play(edit)
+    assert not simulation.run(Command(meanwhile=Incident("strand", daemon=daemon), when=len(members) + 1))
+    assert len(simulation.cluster.running(daemon)) == len(members) - 1
+    (silent,) = (name for name, host in simulation.cluster.hosts.items() if host.silent)
+    return simulation, silent
+
+
+@pytest.mark.parametrize("chapter", VOTING)
+def test_a_silent_daemon_that_the_quorum_needs_is_restarted_only_when_the_second_is_back(chapter: str) -> None:
+    simulation, silent = _strand(chapter, "123")
+    cluster, (daemon, _) = simulation.cluster, VOTING[chapter]
+    restart = (silent, f"rollback of service {daemon}")
+    assert restart not in simulation.runs[-1].judge.changes
+    assert f"the cluster can do without {silent}" in str(simulation.runs[-1].error)
+
+    for name in simulation.parameters.hosts:
+        cluster.start(cluster.hosts[name], daemon)
+    cluster.wait(30)
+    simulation.play(Command(again="resume"))
+    assert restart in simulation.runs[-1].judge.changes
+
+
+@pytest.mark.parametrize("chapter", VOTING)
+def test_three_of_five_are_enough_for_a_rollback_while_a_second_daemon_is_down(chapter: str) -> None:
+    simulation, silent = _strand(chapter, "12345")
+    daemon, _ = VOTING[chapter]
+    assert (silent, f"rollback of service {daemon}") in simulation.runs[-1].judge.changes
 
 
 def test_a_quorum_that_the_master_never_ran_with_does_not_return() -> None:
