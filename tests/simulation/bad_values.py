@@ -17,6 +17,7 @@ from runbook.remote.engine.undo_log import UndoLog
 from .invariants import require
 from .model import EXITS, HANGS, MASTER, ZOOKEEPER, Cluster, Host
 from .moves import Command, Edit, Incident, Move
+from .parameters import nodes
 
 if TYPE_CHECKING:
     from .simulation import Simulation
@@ -44,13 +45,18 @@ def turn(
         yield Command(again="resume")
 
 
-def turn_with_a_second_fault(choose: Callable[[Sequence[Any]], Any], subject: str) -> Iterator[Move]:
-    """Yield a harmless value. A daemon that restarts with it seems to fail, and a second one ends at that moment."""
-    daemon, edit = VOTING[subject]
+def turn_with_a_second_fault(choose: Callable[[Sequence[Any]], Any], simulation: Simulation) -> Iterator[Move]:
+    """Yield a harmless value. A daemon that restarts with it seems to fail, and a second one ends at that moment.
+
+    The operator then ends both faults, and resumes as the hint advises.
+    """
+    (daemon, edit), parameters = VOTING[simulation.setup.subject], simulation.parameters
+    hosts = nodes(parameters.zookeepers if daemon == ZOOKEEPER else parameters.masters)
     yield edit
-    yield Command(meanwhile=Incident("strand", daemon=daemon), when=choose([4, 5, 6]))  # the three files come first
-    if choose([False, True]):
-        yield Command(again="resume")
+    yield Command(meanwhile=Incident("strand", daemon=daemon), when=len(hosts) + choose([1, 2, 3]))  # files come first
+    yield Incident("repair")
+    yield from [Incident("revive", host, daemon) for host in hosts if host not in simulation.cluster.running(daemon)]
+    yield Command(again="resume")
 
 
 def check_taken_back(cluster: Cluster, before: Cluster) -> None:

@@ -90,7 +90,7 @@ def turn(choose: Choose, simulation: Simulation) -> Iterator[Move]:
         yield from _backup_and_restore(choose, simulation)
         return
     if simulation.setup.bad_values and subject in bad_values.VOTING and _rarely(choose, 4):
-        yield from bad_values.turn_with_a_second_fault(choose, subject)
+        yield from bad_values.turn_with_a_second_fault(choose, simulation)
         return
     if simulation.setup.bad_values:
         yield from bad_values.turn(choose, simulation, lambda: incident(choose, simulation))

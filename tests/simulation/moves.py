@@ -73,6 +73,7 @@ class Incident:
     | kind | effect |
     | --- | --- |
     | `kill` | the daemon on the host ends |
+    | `revive` | somebody starts it, if its files allow that |
     | `timeout`, `cut` | it works, but does not answer the operator's machine |
     | `strand` | the daemon of this kind that started last times out, and another one that does not lead ends |
     | `spoil` | after its next start it runs, but does not take part |
@@ -107,6 +108,9 @@ class Incident:
         match self.kind:
             case "kill":
                 cluster.stop(host, self.daemon)
+            case "revive":
+                with suppress(Refused):
+                    cluster.start(host, self.daemon)
             case "timeout" | "cut":
                 host.silent[self.daemon] = self.kind
             case "strand":

@@ -46,14 +46,13 @@ def _strand(chapter: str, members: str) -> tuple[Simulation, str]:
 @pytest.mark.parametrize("chapter", VOTING)
 def test_a_silent_daemon_that_the_quorum_needs_is_restarted_only_when_the_second_is_back(chapter: str) -> None:
     simulation, silent = _strand(chapter, "123")
-    cluster, (daemon, _) = simulation.cluster, VOTING[chapter]
+    daemon, _ = VOTING[chapter]
     restart = (silent, f"rollback of service {daemon}")
     assert restart not in simulation.runs[-1].judge.changes
     assert f"the cluster can do without {silent}" in str(simulation.runs[-1].error)
 
     for name in simulation.parameters.hosts:
-        cluster.start(cluster.hosts[name], daemon)
-    cluster.wait(30)
+        simulation.play(Incident("revive", name, daemon))
     simulation.play(Command(again="resume"))
     assert restart in simulation.runs[-1].judge.changes
 
