@@ -17,8 +17,9 @@ from runbook.remote.engine.rollback import Rollback, RollbackReport
 from runbook.remote.engine.undo_log import UndoLog
 
 from .invariants import require
-from .model import EXITS, HANGS, Cluster, Host
+from .model import EXITS, HANGS, MASTER, ZOOKEEPER, Cluster, Host
 from .moves import Command, Edit, Incident, Move
+from .parameters import nodes
 
 if TYPE_CHECKING:
     from .simulation import Simulation
@@ -28,6 +29,8 @@ EDITS = {
     "2": [Edit("cluster", f"c{value}") for value in (EXITS, HANGS)],
     "3": [Edit("timeout", f"{value}mins") for value in (EXITS, HANGS)],
 }
+VOTING = {"1": (ZOOKEEPER, Edit("sync_limit", 6)), "2": (MASTER, Edit("cluster", "b"))}
+"""The daemons that have a quorum, and a harmless edit that restarts them."""
 
 
 def turn(
@@ -42,6 +45,20 @@ def turn(
         yield Command(again="resume", crash_after=choose([0, 1, 2, 3]))
     if simulation.runs[-1].crashed:
         yield Command(again="resume")
+
+
+def turn_with_a_second_fault(choose: Callable[[Sequence[Any]], Any], simulation: Simulation) -> Iterator[Move]:
+    """Yield a harmless value. A daemon that restarts with it seems to fail, and a second one ends at that moment.
+
+    The operator then ends both faults, and resumes as the hint advises.
+    """
+    (daemon, edit), parameters = VOTING[simulation.setup.subject], simulation.parameters
+    hosts = nodes(parameters.zookeepers if daemon == ZOOKEEPER else parameters.masters)
+    yield edit
+    yield Command(meanwhile=Incident("strand", daemon=daemon), when=len(hosts) + choose([1, 2, 3]))  # files come first
+    yield Incident("repair")
+    yield from [Incident("revive", host, daemon) for host in hosts if host not in simulation.cluster.running(daemon)]
+    yield Command(again="resume")
 
 
 def check_taken_back(cluster: Cluster, before: Cluster) -> None:
