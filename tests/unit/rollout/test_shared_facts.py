@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -13,16 +14,20 @@ import nbformat
 import pytest
 
 from runbook._util.concurrency import poll
+from runbook._util.hashing import sha256
 from runbook.causes import Area, diagnosis
 from runbook.chapter import Chapter, section
 from runbook.errors import StepFailed
+from runbook.facts import HostFacts
 from runbook.facts.cache import FactStore
 from runbook.facts.files import FileText
 from runbook.findings import Finding, Severity
 from runbook.records import journal
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckOutcome, Precondition, require
+from runbook.remote.engine.change import Change
 from runbook.remote.modes import Status
+from runbook.remote.ssh.state_directory import Upload
 from runbook.rollout.notebooks import Notebook
 from runbook.rollout.resuming.interval import Span
 from runbook.rollout.resuming.scope import Scope
@@ -87,6 +92,20 @@ def test_a_difference_that_is_gone_changes_nothing() -> None:
     chapter = opened("apply")
     assert chapter.do(lambda chapter: chapter.set_text("new")) is Status.OK
     assert chapter.entries("change_started") == []
+
+
+def test_nothing_is_uploaded_for_a_difference_that_is_gone(fleet: Fleet, tmp_path: Path) -> None:
+    (tmp_path / "package").write_bytes(b"content")
+    upload = Upload(tmp_path / "package", sha256(b"content"), "state/package")
+
+    class WithUpload(Lines):
+        def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+            change = super().plan_on(host, pending)
+            return change and replace(change, uploads=(upload,))
+
+    step = WithUpload(str(Practice.file), ((".+", "new"),))
+    (result,) = opened("apply").do(lambda chapter: chapter.hosts().apply([step]))
+    assert (result.status, fleet["node1"].uploaded) == (Status.OK, 0)
 
 
 def test_the_steps_of_a_change_are_declared_from_fresh_facts() -> None:

@@ -96,6 +96,20 @@ def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_pa
     assert plan.notes == (f"node1: files that are not in the backup are kept: {etc}/mesos-master/later",)
 
 
+def test_a_directory_that_a_host_overrides_is_saved_in_place_of_that_of_the_site(
+    fleet: Fleet, etc: Path, tmp_path: Path
+) -> None:
+    server = fleet["node1"]
+    host = {"name": "node1", "address": server.address, "roles": ["zookeeper"], "ssh": {"port": server.port}}
+    with fleet.hosts() as hosts:
+        host["overrides"] = {"zookeeper.conf_dir": str(tmp_path / "own")}
+        site = fleet.site(hosts=[host], zookeeper={"allow_even": True})
+        shutil.copytree(etc / "hdp", tmp_path / "own")
+        backup = saved(ConfigurationPart(replace(hosts, site=site), BackupSelection()), tmp_path / "store")
+    with tarfile.open(fileobj=io.BytesIO(backup.read(ARCHIVE))) as archive:
+        assert Path("/", tmp_path, "own/zoo.cfg") in [Path("/", name) for name in archive.getnames()]
+
+
 def showing(unit: Path) -> str:
     """Return a systemctl whose stopped unit has this file."""
     return f"printf '%s\\n' PATH=/usr/bin LoadState=loaded ActiveState=inactive FragmentPath={unit}"

@@ -1,0 +1,290 @@
+"""The boundaries of ZooKeeper's quorum: what is allowed with just enough members, and refused with one less."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import combinations
+
+import pytest
+
+from runbook.errors import StepFailed
+from runbook.remote.engine.change import Change
+from runbook.services.zookeeper import guard
+from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
+from runbook.services.zookeeper.config import VotingRule, ZooCfg
+from runbook.services.zookeeper.data_first import keeps_data, waits_for_none
+from runbook.services.zookeeper.running import RunningMember, refuse_split
+from tests.support.recorded.zookeeper import HADOOP, site
+from tests.unit.services.zookeeper.test_zookeeper_guard import FOLLOWER, REFUSING, SILENT, WAITING, ensemble, serving
+
+MAJORITY = {2: 2, 3: 2, 4: 3, 5: 3, 6: 4, 7: 4}
+SIZES = [(voters, up) for voters in MAJORITY for up in range(2, voters + 1)]
+STOPPED = replace(REFUSING, has_process=False)
+HANGING = replace(SILENT, has_process=True)
+OBSERVER = replace(serving("observer"), votes=False)
+STANDALONE = serving("standalone")
+GROUPS = ZooCfg("group.1=1:2:3\nweight.1=3\n")
+"""node1 outweighs the other two."""
+
+
+def led(voters: int, up: int, *more: EnsembleMember) -> Ensemble:
+    """node1 leads, the next ones follow until `up` members serve, and the other voters are stopped."""
+    return ensemble(serving("leader", up - 1), *[FOLLOWER] * (up - 1), *[STOPPED] * (voters - up), *more)
+
+
+@pytest.mark.parametrize(("voters", "up"), SIZES)
+def test_a_member_is_spared_only_if_a_majority_serves_without_it(voters: int, up: int) -> None:
+    members, needed = led(voters, up), MAJORITY[voters]
+    for host in ("node1", "node2"):
+        outcome = members.can_spare(host)
+        assert outcome.text == f"{up - 1} members in sync remain without {host}, quorum needs {needed}"
+        assert outcome.holds is members.does_without(host) is (up - 1 >= needed)
+
+
+@pytest.mark.parametrize(("voters", "up"), SIZES)
+def test_an_observer_or_a_former_member_takes_no_vote_away(voters: int, up: int) -> None:
+    members, observer = led(voters, up, OBSERVER), f"node{voters + 1}"
+    holds = up >= MAJORITY[voters]
+    assert members.can_spare(observer).holds is members.does_without(observer) is holds
+    assert members.can_spare_former("old").holds is holds
+
+
+@pytest.mark.parametrize(("listed", "holds"), [(3, True), (4, True), (5, True), (6, False), (7, False)])
+def test_a_former_member_leaves_by_the_list_with_which_the_leader_runs(listed: int, holds: bool) -> None:
+    assert ensemble(serving("leader", 2, listed=listed), FOLLOWER, FOLLOWER).can_spare_former("old").holds is holds
+
+
+def test_a_former_member_stays_while_a_follower_is_not_in_sync() -> None:
+    assert not ensemble(serving("leader", 1), FOLLOWER, FOLLOWER).can_spare_former("old").holds
+
+
+@pytest.mark.parametrize(("synced", "needed"), [(2, 2), (3, 3), (4, 3), (5, 4)])
+def test_followers_that_the_parameters_lack_raise_the_majority(synced: int, needed: int) -> None:
+    assert ensemble(serving("leader", synced), FOLLOWER, FOLLOWER).can_spare("node2").text.endswith(f"needs {needed}")
+
+
+def test_the_longest_list_of_a_successor_decides_whether_the_leader_restarts() -> None:
+    members = ensemble(serving("leader", 2, listed=3), serving("follower", listed=3), serving("follower", listed=4))
+    assert [members.can_spare(host).holds for host in ("node1", "node2")] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("members", "text"),
+    [
+        (ensemble(serving("leader", 0), STOPPED), "0 members in sync remain without node1, quorum needs 2"),
+        (ensemble(serving("leader", 0)), "0 members in sync remain without node1, quorum needs 1"),
+        (ensemble(FOLLOWER, serving("leader", 2), serving("leader", 2), FOLLOWER), "node2, node3 leads"),
+        (ensemble(FOLLOWER, replace(serving("leader", 2), problem="mntr"), FOLLOWER), "node2 leads: mntr"),
+        (ensemble(FOLLOWER, WAITING, FOLLOWER), "the members are electing a leader"),
+        (ensemble(HANGING), "cannot tell whether node1 votes: its process runs, but it did not answer"),
+    ],
+)
+def test_no_member_is_spared_without_one_leader_that_counts_its_followers(members: Ensemble, text: str) -> None:
+    outcome = members.can_spare("node1")
+    assert (outcome.holds, outcome.text) == (False, text)
+
+
+@pytest.mark.parametrize("member", [STANDALONE, WAITING])
+def test_the_only_member_restarts_with_a_notice_of_the_outage(member: EnsembleMember) -> None:
+    outcome = ensemble(member).can_spare("node1")
+    assert (outcome.holds, outcome.text) == (True, "node1 is the only member: ZooKeeper is down while it restarts")
+
+
+@pytest.mark.parametrize(
+    ("members", "holds"),
+    [
+        (ensemble(HANGING), True),
+        (ensemble(HANGING, serving("leader", 1), FOLLOWER), True),
+        (ensemble(HANGING, serving("leader", 1), STOPPED), False),
+        (ensemble(HANGING, serving("leader", 2), FOLLOWER, FOLLOWER, STOPPED), True),
+        (ensemble(HANGING, serving("leader", 2), FOLLOWER, STOPPED, STOPPED), False),
+        (ensemble(HANGING, FOLLOWER, FOLLOWER), False),
+        (ensemble(HANGING, serving("leader", 1), serving("leader", 1)), False),
+        (ensemble(FOLLOWER, serving("leader", 1), STOPPED), False),
+        (ensemble(STOPPED, WAITING, STOPPED), True),
+        (replace(ensemble(HANGING, serving("leader", 1), FOLLOWER), config=GROUPS), False),
+        (replace(ensemble(HANGING, serving("leader", 1), FOLLOWER), config=ZooCfg("")), True),
+    ],
+)
+def test_a_rollback_ends_a_member_only_if_the_others_are_a_quorum(
+    members: Ensemble, holds: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guard, "running_members", lambda *_: {})
+    monkeypatch.setattr(guard, "ensemble_of", lambda *_: members)
+    change = Change("", actions=("stop", "start"), is_rollback=True)
+    (precondition,) = guard.MemberGuard(site(len(members.members)))("node1", change)
+    assert precondition.probe().holds is holds
+
+
+def test_with_groups_it_matters_which_members_remain() -> None:
+    members = replace(led(3, 3), config=GROUPS)
+    assert [(outcome.holds, outcome.text) for outcome in map(members.can_spare, ("node1", "node2"))] == [
+        (False, "node2, node3 remain without node1: no quorum of the groups in zoo.cfg"),
+        (True, "node1, node3 remain without node2: a quorum of the groups in zoo.cfg"),
+    ]
+    alone = replace(led(3, 1), config=GROUPS).can_spare("node1")
+    assert (alone.holds, alone.text) == (False, "no member remain without node1: no quorum of the groups in zoo.cfg")
+
+
+def test_with_groups_each_follower_must_be_in_sync() -> None:
+    outcome = replace(ensemble(serving("leader", 0), FOLLOWER, STOPPED), config=GROUPS).can_spare("node2")
+    assert (outcome.holds, outcome.text) == (False, "0 of 1 followers are in sync")
+
+
+def test_a_configuration_without_groups_counts_the_followers_in_sync() -> None:
+    members = ensemble(serving("leader", 3), *[FOLLOWER] * 4)
+    assert replace(members, config=ZooCfg("")).can_spare("node2").holds
+
+
+def smallest_quorums(voters: int, config: str) -> set[str]:
+    rule, ids = VotingRule.of(range(1, voters + 1), ZooCfg(config)), range(1, voters + 2)
+    quorums = [set(some) for size in ids for some in combinations(ids, size) if rule.is_quorum(some)]
+    return {"".join(map(str, sorted(some))) for some in quorums if not any(other < some for other in quorums)}
+
+
+@pytest.mark.parametrize(
+    ("voters", "config", "quorums"),
+    [
+        (3, "", "12 13 23"),
+        (4, "", "123 124 134 234"),
+        (4, "group.1=1:2:3:4", "123 124 134 234"),
+        (3, "group.1=1:2:3\nweight.1=2", "12 13"),
+        (3, "group.1=1\ngroup.2=2\ngroup.3=3", "12 13 23"),
+        (4, "group.1=1\ngroup.2=2\ngroup.3=3\ngroup.4=4", "123 124 134 234"),
+        (2, "group.1=1\ngroup.2=2\nweight.2=0", "1"),
+    ],
+)
+def test_a_quorum_has_more_than_half_of_the_weight_in_more_than_half_of_the_groups(
+    voters: int, config: str, quorums: str
+) -> None:
+    assert smallest_quorums(voters, config) == set(quorums.split())
+
+
+# members with data start first
+
+NEW, EMPTY, FULL = (
+    replace(STOPPED, data=MemberData.NONE),
+    replace(WAITING, data=MemberData.NONE),
+    replace(WAITING, data=MemberData.IN_USE),
+)
+
+
+@pytest.mark.parametrize(
+    ("members", "holds"),
+    [
+        (ensemble(NEW, EMPTY, NEW, FULL, FULL), True),
+        (ensemble(NEW, EMPTY, EMPTY, FULL, FULL), False),
+        (ensemble(NEW, replace(HANGING, data=MemberData.NONE), FULL), False),
+        (ensemble(NEW, replace(STANDALONE, data=MemberData.NONE), FULL), True),
+        (ensemble(replace(NEW, votes=False), EMPTY, EMPTY, FULL), True),
+        (ensemble(replace(NEW, data=MemberData.IN_USE), EMPTY, SILENT), True),
+        (ensemble(NEW, EMPTY, EMPTY, FOLLOWER, FULL), True),
+        (ensemble(NEW, EMPTY, EMPTY, serving("leader", 2), FULL), True),
+        (replace(ensemble(NEW, FULL, FULL), config=GROUPS), False),
+        (replace(ensemble(NEW, FULL, EMPTY), config=ZooCfg("group.1=1:2:3\nweight.2=3\n")), True),
+    ],
+)
+def test_an_empty_member_starts_only_if_the_empty_ones_are_no_quorum(members: Ensemble, holds: bool) -> None:
+    outcome = keeps_data(members, "node1")
+    assert (outcome.holds, outcome.final) == (holds, not holds)
+
+
+def test_an_empty_member_waits_for_a_stopped_voter_with_data_that_no_plan_starts() -> None:
+    stopped = replace(STOPPED, data=MemberData.IN_USE)
+    outcome = waits_for_none(ensemble(NEW, NEW, stopped), "node1")
+    assert (outcome.holds, outcome.final) == (False, True)
+    assert waits_for_none(ensemble(NEW, NEW, stopped), "node1", starting=["node3"]).holds
+    assert waits_for_none(ensemble(NEW, NEW, replace(stopped, votes=False)), "node1").holds
+
+
+# a member is back
+
+
+@pytest.mark.parametrize(
+    ("members", "holds"),
+    [
+        (ensemble(WAITING, STOPPED, STOPPED), True),
+        (ensemble(WAITING, STANDALONE, STOPPED), True),
+        (ensemble(WAITING, WAITING, STOPPED), False),
+        (ensemble(STOPPED, STOPPED, STOPPED), False),
+        (ensemble(WAITING, replace(FOLLOWER, outdated=True), STOPPED), False),
+        (ensemble(WAITING, replace(serving("leader", 0), outdated=True), STOPPED), False),
+        (ensemble(STANDALONE), True),
+        (ensemble(STANDALONE, serving("leader", 0)), False),
+        (ensemble(FOLLOWER, serving("leader", 0), STOPPED), False),
+        (ensemble(FOLLOWER, serving("leader", 1), STOPPED), True),
+    ],
+)
+def test_a_member_is_back_if_it_is_in_sync_or_no_quorum_can_serve_yet(members: Ensemble, holds: bool) -> None:
+    assert members.is_back("node1").holds is holds
+
+
+@pytest.mark.parametrize(
+    ("members", "is_electing"),
+    [
+        (ensemble(WAITING, WAITING, STOPPED), True),
+        (ensemble(WAITING, STANDALONE, STOPPED), False),
+        (led(3, 2), False),
+    ],
+)
+def test_a_majority_that_runs_without_a_leader_may_be_electing(members: Ensemble, is_electing: bool) -> None:
+    assert members.may_be_electing is is_electing
+
+
+@pytest.mark.parametrize(
+    ("members", "order"),
+    [
+        (ensemble(serving("leader", 1), FOLLOWER, WAITING, STOPPED), "4321"),
+        (ensemble(serving("leader", 0), OBSERVER, WAITING, STANDALONE), "4321"),
+        (ensemble(HANGING, serving("leader", 0), STOPPED, serving("standalone", znodes=6)), "4321"),
+        (ensemble(NEW, EMPTY, FULL, replace(STOPPED, data=MemberData.FILES)), "3412"),
+        (ensemble(replace(FOLLOWER, data=MemberData.IN_USE), NEW), "21"),
+        (ensemble(replace(serving("leader", 0), data=MemberData.IN_USE), NEW), "21"),
+        (ensemble(serving("leader", 1, znodes=6), serving("follower", znodes=6), STOPPED), "321"),
+    ],
+)
+def test_members_restart_from_the_least_needed_to_the_leader(members: Ensemble, order: str) -> None:
+    assert "".join(host.name[-1] for host in members.order(site(len(order)).hosts)) == order
+
+
+# lists that could split the ensemble
+
+SAME = RunningMember("7", "", ZooCfg(HADOOP), has_served=True)
+OTHER = replace(SAME, config=ZooCfg(HADOOP.replace("server.3", "server.9")))
+UNREAD = RunningMember("", "", ZooCfg(""), problem="Permission denied")
+SPLIT, UNDECIDED = "could then elect two leaders", "could not determine the members"
+
+
+def listing(*ids: int) -> RunningMember:
+    return replace(SAME, config=ZooCfg("".join(f"server.{n}=198.51.100.{10 + n}:2888:3888\n" for n in ids)))
+
+
+@pytest.mark.parametrize(
+    ("members", "refusal"),
+    [
+        ((SAME, OTHER), ""),
+        ((SAME, SAME, OTHER), ""),
+        ((SAME, SAME, OTHER, OTHER), ""),
+        ((SAME, OTHER, OTHER), rf"(?s){SPLIT}.*members on node2"),
+        ((SAME, SAME, OTHER, OTHER, OTHER), SPLIT),
+        ((OTHER, replace(SAME, pid=""), replace(SAME, pid="")), SPLIT),
+        ((replace(OTHER, pid=""),), SPLIT),
+        ((replace(OTHER, pid="", has_served=False),), ""),
+        ((listing(9),), ""),
+        ((listing(8, 9),), SPLIT),
+        ((UNREAD,), UNDECIDED),
+        ((SAME, UNREAD), ""),
+        ((SAME, OTHER, UNREAD), UNDECIDED),
+        ((SAME, SAME, OTHER, UNREAD), ""),
+        ((SAME, SAME, OTHER, UNREAD, UNREAD), UNDECIDED),
+    ],
+)
+def test_the_list_of_members_changes_only_if_at_most_half_could_conflict(
+    members: tuple[RunningMember, ...], refusal: str
+) -> None:
+    by_host = {f"node{number}": member for number, member in enumerate(members, start=1)}
+    if refusal:
+        with pytest.raises(StepFailed, match=refusal):
+            refuse_split(site(), by_host)
+    else:
+        assert refuse_split(site(), by_host) is None
