@@ -6,16 +6,21 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.errors import EndpointUnreachable, TunnelFailed
+from runbook.errors import EndpointUnreachable, StepFailed, TunnelFailed
+from runbook.facts.system import Clock
 from runbook.remote.engine.change import Change
+from runbook.remote.hosts import Hosts
+from runbook.services.common import logs
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.election import Election
-from runbook.services.mesos.master.checks import MasterEnsemble, is_one_step
-from runbook.services.mesos.master.guards import MasterGuard
+from runbook.services.mesos.master.checks import MasterEnsemble, catching_up, is_one_step
+from runbook.services.mesos.master.guards import MasterGuard, before_stop_of_master, require_quorum_of_read_only
 from tests.support.models.host import on_models
 from tests.support.models.mesos import MesosHost
 from tests.support.samples.mesos_site import site
 from tests.unit.services.mesos.test_mesos_guards import REFUSED, SILENT, address, masters
 
+RECOVERED = "registrar/log/recovered"
 SIZES = [(count, quorum, up) for count, quorum in ((3, 2), (5, 3), (7, 4)) for up in range(2, count + 1)]
 
 
@@ -102,6 +107,7 @@ def test_the_only_master_restarts_unless_a_stranger_has_a_replica(replicas: list
         (copying(masters(3, 3, 3), "node2"), ""),
         (masters(3, 2, 2, replicas=[1, 2, 3, 9]), ""),
         (masters(2, 2), ""),
+        (masters(4, 4, 4, 4, REFUSED, quorum=3), ""),
         (masters(3, 3, 3, 3, 3), ""),
         (masters(3, 3, 2, REFUSED, REFUSED, quorum=3), "the quorum increases"),
         (masters(4, 4, 3, 4, 4, REFUSED, REFUSED, quorum=4), "4 log replicas remain"),
@@ -228,6 +234,7 @@ def test_a_broken_tunnel_does_not_show_that_a_master_is_stopped(kind: type[Endpo
         (masters(3, 3, 2, REFUSED, REFUSED, quorum=3), "34521"),
         (masters(3, 3, 2, 3, REFUSED, quorum=3), "23415"),
         (replace(masters(2, 2, *[REFUSED] * 3, quorum=3), with_log=frozenset({"node4", "node5"})), "42135"),
+        (replace(masters(3, 3, 3, 3, REFUSED, quorum=4), with_log=frozenset({"node5"})), "52341"),
         (replace(masters(2, 2, SILENT, REFUSED, quorum=3), with_log=frozenset({"node4"})), "2143"),
         (replace(masters(2, SILENT, REFUSED, quorum=3), with_log=frozenset({"node2", "node3"})), "312"),
         (replace(masters(2, 2, 2, 2, REFUSED, REFUSED, quorum=3), with_log=frozenset({"node5", "node6"})), "234156"),
@@ -235,3 +242,118 @@ def test_a_broken_tunnel_does_not_show_that_a_master_is_stopped(kind: type[Endpo
 )
 def test_masters_join_only_when_the_running_ones_have_room_for_them(ensemble: MasterEnsemble, order: str) -> None:
     assert "".join(host.name[-1] for host in ensemble.order(site(7).hosts[: len(order)])) == order
+
+
+@pytest.mark.parametrize(
+    ("host", "more", "text"),
+    [
+        ("node4", "", "node4 does not have the role mesos_master"),
+        ("node1", "as_found: {mesos_master.quorum: {node1: '1'}}", "it keeps the quorum 1, and the majority"),
+    ],
+)
+def test_no_master_starts_without_the_role_or_with_another_quorum(host: str, more: str, text: str) -> None:
+    configured, *_ = MasterGuard(site(slaves=4, more=more), lambda _: ())(host, Change("", actions=("start",)))
+    outcome = configured.probe()
+    assert (outcome.holds, outcome.final, outcome.text[: len(text)]) == (False, True, text)
+
+
+def test_no_master_stops_without_a_site_that_names_the_others() -> None:
+    (precondition,) = before_stop_of_master(None, "node1", Change("", actions=("stop",)))
+    assert (precondition.probe().holds, precondition.probe().final) == (False, True)
+
+
+def test_a_stop_waits_for_deployments_and_then_counts_the_others() -> None:
+    stop = Change("", actions=("stop",))
+    with_marathon = site().hosts[0].model_copy(update={"roles": ("zookeeper", "mesos_master", "marathon")})
+    parameters = site().model_copy(update={"hosts": (with_marathon, *site().hosts[1:])})
+    deployments, counted = (condition.claim for condition in before_stop_of_master(parameters, "node1", stop))
+    assert "deployment" in deployments
+    assert counted == "the other masters keep their quorum without node1"
+
+
+def test_masters_that_report_no_quorum_are_taken_to_have_that_of_the_parameters() -> None:
+    ensemble = altered(masters(2, 2, REFUSED), "node1", "node2", quorum=None)
+    assert [host.name for host in ensemble.order(site().hosts)] == ["node3", "node2", "node1"]
+    assert without_leader(ensemble).may_be_electing
+
+
+@pytest.mark.parametrize(("up", "is_electing"), [((2, 3), True), ((3, 3), False), ((2,), False)])
+def test_masters_may_be_electing_if_the_smallest_of_their_quorums_runs(up: tuple[int, ...], is_electing: bool) -> None:
+    assert without_leader(masters(*up, REFUSED, REFUSED, quorum=3)).may_be_electing is is_electing
+
+
+@pytest.mark.parametrize(
+    ("ensemble", "holds", "text"),
+    [
+        (masters(2, 2, REFUSED), True, f"2 of 3 log replicas online, node2 names {address(1)}"),
+        (masters(2, REFUSED, 2), False, "refused"),
+        (masters(2, 2, 2, replicas=[1, 3]), False, "2 of 3 log replicas online, the one on node2"),
+        (altered(masters(2, 2, 2), "node2", leader=None), False, "node2 knows no leader"),
+        (masters(2, 2, 2, replicas=[9, 1, 2]), True, f"3 of 3 log replicas online, node2 names {address(9)}"),
+    ],
+)
+def test_a_master_is_back_with_its_replica_and_a_leader(ensemble: MasterEnsemble, holds: bool, text: str) -> None:
+    outcome = ensemble.is_back("node2")
+    assert (outcome.holds, outcome.text[: len(text)]) == (holds, text)
+
+
+@pytest.mark.parametrize(
+    ("ensemble", "signs"),
+    [
+        (masters(2, 2, SILENT), ""),
+        (replace(masters(2, 2, SILENT), processes={"node3": True}), ", but its process runs"),
+        (masters(2, 2, SILENT, replicas=[1, 2, 3]), ", but ZooKeeper lists its replica"),
+    ],
+)
+def test_a_refusal_names_the_signs_that_a_silent_master_runs(ensemble: MasterEnsemble, signs: str) -> None:
+    assert ensemble.can_spare("node3").text == f"cannot tell whether the master on node3 votes: timed out{signs}"
+
+
+def test_no_master_restarts_beside_one_that_was_elected_elsewhere() -> None:
+    outcome = with_election(masters(2, 2, 2), records=slice(1, None)).can_spare("node2")
+    assert not outcome.holds
+    assert outcome.text.startswith("the master on node1 reports itself elected")
+
+
+@pytest.mark.parametrize(
+    ("metrics", "age", "is_copying"),
+    [({RECOVERED: 1}, 0, False), ({RECOVERED: 0}, 99, True), ({}, 29, True), ({}, 30, False), ({}, None, True)],
+)
+def test_a_replica_without_a_log_is_judged_by_its_metric_or_else_by_its_age(
+    metrics: dict[str, int], age: int | None, is_copying: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = MesosHost()
+    if age is not None:
+        lock = f"{site().mesos.master.work_dir}/replicated_log/LOCK"
+        host.write(lock, "", host.facts().need(Clock()).now - age)
+    on_models(monkeypatch, lambda name: host)
+    monkeypatch.setattr(logs, "why_not_logged", lambda *_: "logging_level is ERROR")
+    monkeypatch.setattr(MesosMaster, "metrics", lambda _: metrics)
+    assert bool(catching_up(site(), Hosts.of(site()).only("node1"))) is is_copying
+
+
+def test_a_master_that_zookeeper_does_not_name_first_is_not_the_leader() -> None:
+    ensemble = with_election(masters(2, 2, 2), records=slice(None, None, -1))
+    outcome = ensemble.can_spare("node2")
+    assert (ensemble.leader, outcome.holds) == (None, False)
+    assert (outcome.text, outcome.hint) == (ensemble.led().text, ensemble.led().hint)
+    assert outcome.hint
+    assert outcome.table is not None
+
+
+def test_a_stop_also_asks_the_master_that_it_stops(monkeypatch: pytest.MonkeyPatch) -> None:
+    asked = []
+    on_models(monkeypatch, lambda name: MesosHost())
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda _, also: asked.extend(also) or masters(2, 2, 2, 2))
+    (precondition,) = before_stop_of_master(site(slaves=4), "node4", Change("", actions=("stop",)))
+    assert (precondition.probe().holds, [host.name for host in asked]) == (True, ["node4"])
+
+
+def test_a_read_only_master_must_have_the_quorum_of_the_site(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = [host.model_copy(update={"read_only": host.name == "node2"}) for host in site().hosts]
+    parameters, flags = site().model_copy(update={"hosts": hosts}), {"quorum": "2"}
+    monkeypatch.setattr(MesosMaster, "flags", lambda _: flags)
+    require_quorum_of_read_only(parameters)
+    flags["quorum"] = "1"
+    with pytest.raises(StepFailed, match="all masters need the quorum 2, but that of the read-only node2 is 1"):
+        require_quorum_of_read_only(parameters)

@@ -8,10 +8,12 @@ from itertools import combinations
 import pytest
 
 from runbook.errors import StepFailed
+from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
+from runbook.remote.presence import Presence
 from runbook.services.zookeeper import guard
 from runbook.services.zookeeper.checks import Ensemble, EnsembleMember, MemberData
-from runbook.services.zookeeper.config import VotingRule, ZooCfg
+from runbook.services.zookeeper.config import VotingRule, ZooCfg, myid_path, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data, waits_for_none
 from runbook.services.zookeeper.running import RunningMember, refuse_split
 from tests.support.recorded.zookeeper import HADOOP, site
@@ -72,6 +74,8 @@ def test_the_longest_list_of_a_successor_decides_whether_the_leader_restarts() -
     ("members", "text"),
     [
         (ensemble(serving("leader", 0), STOPPED), "0 members in sync remain without node1, quorum needs 2"),
+        (ensemble(serving("leader"), STOPPED), "0 members in sync remain without node1, quorum needs 2"),
+        (replace(ensemble(serving("leader"), FOLLOWER), config=GROUPS), "0 of 1 followers are in sync"),
         (ensemble(serving("leader", 0)), "0 members in sync remain without node1, quorum needs 1"),
         (ensemble(FOLLOWER, serving("leader", 2), serving("leader", 2), FOLLOWER), "node2, node3 leads"),
         (ensemble(FOLLOWER, replace(serving("leader", 2), problem="mntr"), FOLLOWER), "node2 leads: mntr"),
@@ -101,7 +105,9 @@ def test_the_only_member_restarts_with_a_notice_of_the_outage(member: EnsembleMe
         (ensemble(HANGING, FOLLOWER, FOLLOWER), False),
         (ensemble(HANGING, serving("leader", 1), serving("leader", 1)), False),
         (ensemble(FOLLOWER, serving("leader", 1), STOPPED), False),
-        (ensemble(STOPPED, WAITING, STOPPED), True),
+        (ensemble(*[replace(STOPPED, data=MemberData.IN_USE)] * 3), True),
+        (ensemble(STOPPED, replace(STOPPED, data=MemberData.IN_USE), STOPPED), False),
+        (ensemble(HANGING, serving("leader", 1)), False),
         (replace(ensemble(HANGING, serving("leader", 1), FOLLOWER), config=GROUPS), False),
         (replace(ensemble(HANGING, serving("leader", 1), FOLLOWER), config=ZooCfg("")), True),
     ],
@@ -240,6 +246,9 @@ def test_a_majority_that_runs_without_a_leader_may_be_electing(members: Ensemble
         (ensemble(NEW, EMPTY, FULL, replace(STOPPED, data=MemberData.FILES)), "3412"),
         (ensemble(replace(FOLLOWER, data=MemberData.IN_USE), NEW), "21"),
         (ensemble(replace(serving("leader", 0), data=MemberData.IN_USE), NEW), "21"),
+        (ensemble(STANDALONE, STOPPED, STANDALONE), "123"),
+        (ensemble(STOPPED, NEW, STOPPED), "123"),
+        (ensemble(replace(STOPPED, data=MemberData.IN_USE), serving("standalone", znodes=6)), "21"),
         (ensemble(serving("leader", 1, znodes=6), serving("follower", znodes=6), STOPPED), "321"),
     ],
 )
@@ -252,6 +261,7 @@ def test_members_restart_from_the_least_needed_to_the_leader(members: Ensemble, 
 SAME = RunningMember("7", "", ZooCfg(HADOOP), has_served=True)
 OTHER = replace(SAME, config=ZooCfg(HADOOP.replace("server.3", "server.9")))
 UNREAD = RunningMember("", "", ZooCfg(""), problem="Permission denied")
+RENAMED = replace(SAME, config=ZooCfg("".join(f"server.{n}=198.51.100.{n}:2888:3888\n" for n in (1, 2, 3))))
 SPLIT, UNDECIDED = "could then elect two leaders", "could not determine the members"
 
 
@@ -267,6 +277,9 @@ def listing(*ids: int) -> RunningMember:
         ((SAME, SAME, OTHER, OTHER), ""),
         ((SAME, OTHER, OTHER), rf"(?s){SPLIT}.*members on node2"),
         ((SAME, SAME, OTHER, OTHER, OTHER), SPLIT),
+        ((listing(7, 8), listing(8, 9)), "members on node1: server.7="),
+        ((RENAMED, RENAMED, RENAMED), ""),
+        ((RENAMED, RENAMED, replace(UNREAD, problem="")), SPLIT),
         ((OTHER, replace(SAME, pid=""), replace(SAME, pid="")), SPLIT),
         ((replace(OTHER, pid=""),), SPLIT),
         ((replace(OTHER, pid="", has_served=False),), ""),
@@ -288,3 +301,111 @@ def test_the_list_of_members_changes_only_if_at_most_half_could_conflict(
             refuse_split(site(), by_host)
     else:
         assert refuse_split(site(), by_host) is None
+
+
+def test_a_member_that_answers_is_present_whatever_else_the_leader_counts() -> None:
+    assert ensemble(serving("leader", 2), FOLLOWER, REFUSING).can_spare("node2").text.startswith("2 members in sync")
+
+
+def test_a_stopped_member_may_join_a_quorum_that_serves_beside_a_standalone_one() -> None:
+    assert ensemble(STOPPED, serving("standalone", znodes=6), serving("leader", 0)).can_spare("node1").holds
+
+
+def test_a_member_whose_host_was_not_read_counts_as_empty() -> None:
+    assert not keeps_data(ensemble(STOPPED, EMPTY, FULL), "node1").holds
+
+
+@pytest.mark.parametrize(
+    ("members", "presence"),
+    [
+        (ensemble(STOPPED, serving("leader", 2), FOLLOWER), Presence.ABSENT),
+        (ensemble(REFUSING, serving("leader"), FOLLOWER), Presence.ABSENT),
+        (ensemble(REFUSING, serving("leader"), FOLLOWER, STOPPED), Presence.UNKNOWN),
+    ],
+)
+def test_a_closed_port_is_believed_if_the_probe_or_the_others_confirm_it(members: Ensemble, presence: Presence) -> None:
+    assert members.presence("node1") is presence
+
+
+def test_the_verdicts_on_an_ensemble_state_their_evidence() -> None:
+    assert (ensemble(WAITING).led().text, led(3, 3).complete().text) == ("no member leads", "all 3 serve")
+
+
+# the guard of a start
+
+
+@pytest.mark.parametrize(
+    ("members", "holds"),
+    [
+        (ensemble(WAITING, STOPPED), True),
+        (ensemble(serving("leader", 0), STOPPED), False),
+        (ensemble(FOLLOWER, STOPPED), False),
+        (ensemble(WAITING, HANGING), False),
+    ],
+)
+def test_a_silent_marathon_delays_a_restart_unless_no_member_serves(
+    members: Ensemble, holds: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guard, "running_members", lambda *_: {})
+    monkeypatch.setattr(guard, "ensemble_of", lambda *_: members)
+    monkeypatch.setattr(guard, "none_runs", lambda _: CheckOutcome.not_evaluated("no answer"))
+    hosts = [host.model_copy(update={"roles": ("zookeeper", "marathon")}) for host in site(2).hosts]
+    idle, _ = guard.MemberGuard(site(2).model_copy(update={"hosts": hosts}))("node1", Change("", actions=("stop",)))
+    assert idle.probe().holds is holds
+
+
+MYID, ZOO_CFG = myid_path(site()), zoo_cfg_path(site())
+STOPPED_ONE = replace(listing(1, 2, 3), pid="", myid="1")
+ALONE = RunningMember("", "", ZooCfg("clientPort=2181\n"))
+FOUND_ALONE, FOUND_WITHOUT_ID = "zoo.cfg: server.1", f"file {MYID}"
+
+
+@pytest.mark.parametrize(
+    ("members", "shown", "pending", "found", "refusal"),
+    [
+        (3, STOPPED_ONE, (), "", ""),
+        (3, replace(STOPPED_ONE, myid="2"), (), "", f"{MYID} is 2, expected 1"),
+        (3, replace(STOPPED_ONE, myid="2"), (MYID,), "", ""),
+        (2, replace(listing(1, 2), pid=""), (), FOUND_WITHOUT_ID, f"{MYID} is missing, expected 1"),
+        (1, replace(listing(1), pid=""), (), FOUND_WITHOUT_ID, ""),
+        (1, replace(listing(1), pid=""), (), "", f"{MYID} is missing, expected 1"),
+        (1, ALONE, (), FOUND_ALONE, ""),
+        (1, ALONE, (MYID,), "", f"{ZOO_CFG} differs from the parameters in server.1"),
+        (2, ALONE, (MYID,), FOUND_ALONE, f"{ZOO_CFG} differs"),
+        (1, replace(ALONE, config=ZooCfg("")), (MYID,), FOUND_ALONE, f"{ZOO_CFG} differs"),
+        (1, replace(listing(9), pid=""), (MYID,), FOUND_ALONE, f"{ZOO_CFG} differs"),
+        (3, replace(ALONE, myid="1"), (ZOO_CFG,), "", ""),
+        (3, replace(listing(7, 8, 9), pid="", myid="1"), (ZOO_CFG,), "", "the parameters change the members"),
+    ],
+)
+def test_a_member_starts_only_with_its_id_and_the_list_of_the_site(
+    members: int,
+    shown: RunningMember,
+    pending: tuple[str, ...],
+    found: str,
+    refusal: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(guard, "running_members", lambda *_: {"node1": shown})
+    monkeypatch.setattr(guard, "found_on", lambda *_: {found: None})
+    outcome = guard.MemberGuard(site(members)).may_run("node1", frozenset(pending))
+    assert (outcome.holds, outcome.final) == (not refusal, bool(refusal))
+    assert outcome.text.startswith(refusal)
+
+
+@pytest.mark.parametrize(("host", "is_final"), [("stranger", True), ("node1", False), ("node2", False)])
+def test_no_member_starts_without_the_role_or_unread(
+    host: str, is_final: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(guard, "running_members", lambda *_: {"node2": UNREAD})
+    outcome = guard.MemberGuard(site()).may_run(host, frozenset())
+    assert (outcome.holds, outcome.final) == (False, is_final)
+
+
+def test_the_data_of_others_matter_only_for_a_member_that_may_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(guard, "running_members", lambda *_: {})
+    monkeypatch.setattr(guard, "ensemble_of", lambda *_: ensemble(EMPTY, EMPTY, FULL))
+    assert guard.MemberGuard(site()).can_spare("node1").holds
+    assert not guard.MemberGuard(site()).can_spare("node1", starts=True).holds
+    monkeypatch.setattr(guard, "ensemble_of", lambda *_: ensemble(HANGING, EMPTY, FULL))
+    assert guard.MemberGuard(site()).can_spare("node1", starts=True).text.startswith("cannot tell whether node1 votes")
