@@ -12,6 +12,8 @@ MODE ?= apply
 NODES ?= 3
 MINUTES ?= 10
 SCENARIOS ?= 3000
+AREA ?= all
+SAMPLE ?= $(if $(filter arithmetic,$(AREA)),0,100)
 JOBS ?= $(shell getconf _NPROCESSORS_ONLN)
 PYTEST_FLAGS ?=
 ifndef SEED
@@ -209,6 +211,14 @@ soak-bank: environment ## back up and restore real MySQL and MariaDB among clien
 	$(call need,unshare:util-linux git)
 	$(CLEAN) $(BIN)/python -m tests.soak.bank --seed $(SEED) --minutes $(MINUTES)
 	$(CLEAN) $(BIN)/python -m tests.soak.bank --defects --seed 1
+
+$(VENV)/.mutation: tests/mutation/requirements.txt | $(VENV)/.ready
+	@$(BIN)/python -m pip install -q --no-deps --require-hashes -r $<
+	@touch $@
+
+.PHONY: mutation
+mutation: quick-programs environment $(VENV)/.mutation ## how many of SAMPLE small faults in the safety code the quick tests catch; AREA=arithmetic tries all in a quorum's counts
+	$(CLEAN) $(BIN)/python -m tests.mutation --area $(AREA) --sample $(SAMPLE) --seed $(SEED)
 
 # The seed is fixed, so that a second run cannot pass by drawing other scenarios. Each stage gets new nodes,
 # because an interrupted or failed test can leave them in any state.

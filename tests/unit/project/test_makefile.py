@@ -44,6 +44,7 @@ def make(directory: Path, target: str) -> set[str]:
         "--old-file=lab",
         "--old-file=lab-prerequisites",
         "--old-file=.venv/.third-party",
+        "--old-file=.venv/.mutation",
     )
     program = shutil.which("make") or pytest.skip("make is not installed")
     return received(
@@ -63,6 +64,7 @@ def make(directory: Path, target: str) -> set[str]:
         "sweep",
         "soak-simulation",
         "soak-bank",
+        "mutation",
     ],
 )
 def test_tests_do_not_inherit_settings(tmp_path: Path, target: str) -> None:

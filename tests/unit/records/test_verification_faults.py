@@ -254,3 +254,10 @@ def test_a_record_that_was_never_closed_notes_its_torn_line(tmp_path: Path) -> N
     assert (result.verdict, len(result.notes)) == ("not closed", 2)
     assert record.name_of(directory) in result.notes[0]
     assert "torn: 1 bytes" in result.notes[1]
+
+
+def test_an_intact_chain_that_names_no_record_is_a_fault(tmp_path: Path) -> None:
+    directory = begin(tmp_path, name=FIRST)
+    (directory / journal.NAME).write_text("")
+    write(directory, {"event": "note"})
+    assert faults(tmp_path, FIRST) == [f"{FIRST}/{journal.NAME}:1: does not name its record"]

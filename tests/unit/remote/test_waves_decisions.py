@@ -10,10 +10,11 @@ from runbook import events
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
 from runbook.remote.checks import CheckOutcome
 from runbook.remote.engine.change import Change
+from runbook.remote.engine.step import Step
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.consent import Consent
-from runbook.remote.gates.limit import EVENT, ChangeEffect, HostLimit, PlanLimit
-from runbook.remote.modes import Status
+from runbook.remote.gates.limit import EVENT, ChangeEffect, DiffLines, HostLimit, ListedChange, PlanLimit
+from runbook.remote.modes import Mode, Status
 from runbook.rollout.approvals.plan_limit import limit_of
 from runbook.steps import Command
 from tests.support.hosts.loopback import Fleet
@@ -103,3 +104,48 @@ def test_a_limit_has_the_differences_of_its_plan_and_the_effects_of_its_own_appl
     limit = limit_of("mine", steps, [*applied, {"event": "note"}]).on("node1")
     assert [(listing.step, listing.uncertain) for listing in limit.listed] == [("differs", False)]
     assert (limit.files, limit.effects) == ({"/a": ["1", "2"]}, [ChangeEffect("mine")])
+
+
+@dataclass(frozen=True)
+class Write(Step):
+    """Claims to write /etc/shop, and creates the file `written`."""
+
+    change: Change
+
+    label = "write"
+    touches = frozenset({"/etc/shop"})
+
+    def probe(self):
+        return "ls written 2>/dev/null || :"
+
+    def plan(self, state, pending=frozenset()):
+        return None if state.strip() else self.change
+
+    def script(self, change):
+        return "touch written"
+
+
+@pytest.mark.parametrize(("listed", "asked"), [([ListedChange("write", DiffLines())], 0), ([], 2)])
+def test_a_restart_in_the_wave_of_its_file_is_planned_only_if_that_is(
+    fleet: Fleet, listed: list[ListedChange], asked: int
+) -> None:
+    person = Person()
+    approval = Approval(consent=Consent(limit=PlanLimit("plan", {"node1": HostLimit(listed)})), terminal=person)
+    with fleet.hosts() as hosts:
+        steps = [Write(Change("write")), Activation(actions=("restart",))]
+        replace(hosts, approval=approval).only("node1").apply(steps)
+    assert sum(map(len, person.asked)) == asked
+
+
+@pytest.mark.parametrize(
+    ("change", "summary"),
+    [
+        (Change("write", gate="upgrade", irreversible="it migrates"), "write; no rollback: it migrates"),
+        (Change("write", irreversible="it migrates"), "write"),
+        (Change("write", gate="upgrade"), "write"),
+    ],
+)
+def test_a_plan_warns_of_a_gated_change_without_a_way_back(fleet: Fleet, change: Change, summary: str) -> None:
+    with fleet.hosts(Mode.PLAN) as hosts:
+        (result,) = hosts.only("node1").apply([Write(change)])
+    assert result.summary == summary

@@ -9,12 +9,16 @@ import pytest
 from runbook.errors import ParameterError, StepFailed
 from runbook.operations.drain import quorums
 from runbook.operations.members import transition
-from runbook.operations.members.masters import fencing_order
+from runbook.operations.members.masters import fencing_order, voters
 from runbook.operations.members.transition import EnsembleStage, Transition
 from runbook.remote.checks import CheckOutcome
+from runbook.remote.hosts import Hosts
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master.checks import MasterEnsemble
 from runbook.services.zookeeper.checks import Ensemble
 from runbook.site import Site
+from tests.support.models.host import on_models
+from tests.support.models.mesos import MesosHost
 from tests.unit.services.mesos.test_mesos_guards import REFUSED, SILENT, masters
 from tests.unit.services.zookeeper.test_zookeeper_quorum import OBSERVER, led
 
@@ -122,6 +126,7 @@ def test_a_change_that_could_lose_a_quorum_is_refused_with_a_hint(
         (site("123"), site("124"), "", "+4 -3"),
         (site("123"), site("124"), "node3", "+4-3"),
         (site("123"), site("124", observers="4"), "node3", "+4 -3"),
+        (site("12345"), site("12367"), "node4 node5", "+6-4 +7-5"),
         (site("129"), site("1245", node5=9), "node9", "+5-9 +4"),
         (site("12345"), site("12367", node6=5), "node4 node5", "+6-5 +7-4"),
     ],
@@ -152,3 +157,15 @@ def test_a_member_of_3_4_joins_only_with_an_id_above_those_that_stay() -> None:
 )
 def test_masters_that_may_lead_leave_last(ensemble: MasterEnsemble, order: str) -> None:
     assert "".join(host.name[-1] for host in fencing_order(ensemble, site(order).hosts)) == order
+
+
+@pytest.mark.parametrize(("needed", "holds"), [(2, True), (3, False)])
+def test_a_master_votes_if_its_log_or_its_metric_shows_it(
+    needed: int, holds: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    parameters = site("123", "123")
+    on_models(monkeypatch, lambda name: MesosHost(log="Replica is in VOTING status" * (name == "node1")))
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(2, 2, 2))
+    monkeypatch.setattr(MesosMaster, "metrics", lambda master: {"registrar/log/recovered": master.name == "node2"})
+    outcome = voters(parameters, Hosts.of(parameters), needed)
+    assert (outcome.holds, outcome.text) == (holds, f"2 of 3 log replicas vote (node1, node2), {needed} needed")

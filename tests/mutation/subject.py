@@ -1,0 +1,81 @@
+"""The code that is mutated, and the tests that may catch its mutants.
+
+An entry is a module below `runbook/`. Names after it select its classes and functions; a leading `-` leaves one out.
+"""
+
+ARITHMETIC = (
+    "services/zookeeper/checks.py majority can_spare can_spare_former does_without _needed_without _groups_can_spare",
+    "services/zookeeper/config.py is_quorum",
+    "services/zookeeper/data_first.py _is_quorum",
+    "services/zookeeper/running.py refuse_split _refuse_unread",
+    "services/mesos/master/checks.py is_one_step _can_restart _others_keep_quorum can_stop _replicas_besides "
+    "_can_start _fits can_spare_silent",
+    "operations/drain/quorums.py can_do_without",
+    "operations/members/transition.py _unsafe_ensemble _unsafe_masters",
+    "site/schema.py quorum",
+)
+"""The functions that count voters, or compare such a count with a quorum."""
+
+AREAS = {
+    "quorums": (
+        *ARITHMETIC,
+        "services/zookeeper/checks.py Ensemble presence -table -_outcome",
+        "services/zookeeper/guard.py",
+        "services/zookeeper/data_first.py",
+        "services/mesos/master/checks.py MasterEnsemble catching_up _may_be_copying -table -_frame",
+        "services/mesos/master/guards.py",
+        "services/marathon/daemon/checks.py can_spare is_back order",
+        "operations/members/masters.py",
+        "operations/members/transition.py stages check_id _unsafe _unsafe_ids",
+        "remote/engine/rolling.py",
+    ),
+    "rollback": (
+        "remote/engine/rollback.py",
+        "remote/engine/restarts.py",
+        "remote/engine/undo_log.py",
+        "remote/engine/former_files.py",
+    ),
+    "limit": ("remote/gates/limit.py", "remote/engine/limited.py", "rollout/approvals/plan_limit.py"),
+    "gates": (
+        "remote/gates/approval.py",
+        "remote/gates/consent.py",
+        "remote/gates/rounds.py",
+        "remote/engine/waves.py",
+    ),
+    "journal": ("records/journal.py", "records/verification.py"),
+}
+
+TESTS = (
+    "tests/simulation/test_data_first.py",
+    "tests/simulation/test_rollback_*.py",
+    "tests/unit/operations/drain/test_drain_command.py",
+    "tests/unit/operations/members/test_*.py",
+    "tests/unit/operations/test_lost_hosts.py",
+    "tests/unit/operations/test_operation_parameters.py",
+    "tests/unit/records/test_attempts.py",
+    "tests/unit/records/test_evidence.py",
+    "tests/unit/records/test_journal*.py",
+    "tests/unit/records/test_record.py",
+    "tests/unit/records/test_verification*.py",
+    "tests/unit/remote/test_approvals.py",
+    "tests/unit/remote/test_gate*.py",
+    "tests/unit/remote/test_hosts.py",
+    "tests/unit/remote/test_limit*.py",
+    "tests/unit/remote/test_rollback*.py",
+    "tests/unit/remote/test_waves*.py",
+    "tests/unit/services/*/test_*_quorum.py",
+    "tests/unit/services/common/test_daemon_containers.py",
+    "tests/unit/services/common/test_daemon_rules.py",
+    "tests/unit/services/marathon/test_marathon_checks.py",
+    "tests/unit/services/mesos/test_mesos_chapter.py",
+    "tests/unit/services/mesos/test_mesos_checks.py",
+    "tests/unit/services/mesos/test_mesos_guards.py",
+    "tests/unit/services/test_daemon_restarts.py",
+    "tests/unit/services/test_running_deployments.py",
+    "tests/unit/services/zookeeper/test_zookeeper.py",
+    "tests/unit/services/zookeeper/test_zookeeper_config.py",
+    "tests/unit/services/zookeeper/test_zookeeper_guard.py",
+    "tests/unit/services/zookeeper/test_zookeeper_load_rules.py",
+    "tests/unit/steps/test_api_step.py",
+)
+"""Patterns of files. Only those of their tests run that `make test` runs."""
