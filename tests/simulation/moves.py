@@ -196,6 +196,7 @@ class Command:
 
     The process dies at its journal entry number `crash`, or after its change number `crash_after`. `meanwhile` happens
     while a person reads gate number `when`; if no person answers, after that many scripts have changed a host.
+    The operator presses Ctrl-C once, at journal entry number `signal`.
 
     A `backup` or `restore` has all `parts` of the model, or these; a restore may name an `app`, or the hosts that are
     `configured`. It takes the last `backup`, the one with this number, or the `newest` of any kind. Before the command,
@@ -216,6 +217,7 @@ class Command:
     approval: str = "--yes"
     crash: int = 0
     crash_after: int = 0
+    signal: int = 0
     meanwhile: Incident | None = None
     when: int = 1
     parts: str = ""
