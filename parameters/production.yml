@@ -261,6 +261,8 @@ backups:
     yearly: 0 # for years
     within: null # all backups of this period before the newest one, for instance 2d or 1y6m
 
+revert_removed_settings: false # true: a line that leaves `flags` or `settings` brings back what the host had before it
+
 # Gates that are approved in advance, for runs without a person: names, for instance restart-docker, or mappings
 # {gate: restart-docker, reason: …, until: 2026-12-31, hosts: [node1], plan: …}, of which all but `gate` are optional.
 approvals: []

@@ -11,8 +11,9 @@ import difflib
 import operator
 import re
 from collections import Counter
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any, Literal, get_args, get_origin
+from typing import Annotated, Any, Literal, Self, get_args, get_origin
 
 from pydantic import (
     AfterValidator,
@@ -651,6 +652,8 @@ class SiteParameters(Parameters):
     # a later edit as drift. Remove an entry to let the parameters decide, and read the plan.
     as_found: dict[str, dict[Slug, SettingText]] = {}
     backups: BackupParameters = BackupParameters()
+    # whether a line that leaves `flags` or `settings` brings back what the host had before it
+    revert_removed_settings: Switch = False
     # gates that are approved in advance, for runs without a person
     approvals: Annotated[tuple[ApprovalParameters, ...], AfterValidator(_unique)] = ()
     require_reason: Switch = False  # whether an approval needs a reason
@@ -664,6 +667,8 @@ class SiteParameters(Parameters):
     own_gates: Annotated[tuple[OwnGate, ...], AfterValidator(_unique)] = ()
     own: dict[Slug, OwnValues] = {}  # a section for each of your own chapters, which validates it
 
+    _reverted: Mapping[tuple[str, DaemonRole], Mapping[str, Any]] = PrivateAttr(default_factory=dict)
+
     def value(self, field: str) -> Any:
         """Return the value of a field by its dotted name (`mesos.master.port`)."""
         return operator.attrgetter(field)(self)
@@ -673,6 +678,18 @@ class SiteParameters(Parameters):
         return tuple(host for host in self.hosts if role in host.roles)
 
     def declared(self, host: HostParameters, role: DaemonRole) -> dict[str, Any]:
+        """Return the `flags` or `settings` of a daemon on a host: those in the file, and those that a run reverts."""
+        return {**self.declared_in_file(host, role), **self._reverted.get((host.name, role), {})}
+
+    def with_reverted(self, settings: Mapping[tuple[str, DaemonRole], Mapping[str, Any]]) -> Self:
+        """Return the site with further declared settings, by host and role. Without any, it is the same object."""
+        if not settings:
+            return self
+        site = self.model_copy()
+        site._reverted = settings
+        return site
+
+    def declared_in_file(self, host: HostParameters, role: DaemonRole) -> dict[str, Any]:
         """Return the `flags` or `settings` of a daemon on a host: those of the site, overridden by its own."""
         of_site, of_host = DECLARED_IN[role]
         return {**self.value(of_site), **operator.attrgetter(of_host)(host)}

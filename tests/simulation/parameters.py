@@ -33,7 +33,7 @@ class Parameters:
     A change of `sync_limit`, `cluster` or `timeout` restarts the members, masters or slaves; one of `cpus` resets the
     slaves. `mysql` is the number of the host with the database; empty if there is none. `two_persons` is a gate
     that needs two approvers. With `store` (`NAME:DIRECTORY`) there are two own apps: that one on node1, and /shop on
-    node2, whose command is `release`.
+    node2, whose command is `release`. `connections` is a line in the `settings` of ZooKeeper, unless it is 0.
     """
 
     zookeepers: str = "123"
@@ -53,6 +53,8 @@ class Parameters:
     bastion: bool = False
     two_persons: str = ""
     zk_path: str = "/mesos"
+    connections: int = 0
+    reverts: bool = False
 
     __repr__ = sparse_repr
 
@@ -91,8 +93,10 @@ class Parameters:
                 f"overrides: {json.dumps(overrides_of(name, roles))}}}"
             )
         znode = "" if self.zk_path == "/mesos" else f"zk_path: {self.zk_path}, "
+        settings = f"settings: {{maxClientCnxns: {self.connections}}}, " if self.connections else ""
         lines += [
-            f"zookeeper: {{sync_limit: {self.sync_limit}, conf_dir: {DECOY}/conf, data_dir: {DECOY}/data, "
+            f"revert_removed_settings: {json.dumps(self.reverts)}",
+            f"zookeeper: {{{settings}sync_limit: {self.sync_limit}, conf_dir: {DECOY}/conf, data_dir: {DECOY}/data, "
             f"log_dir: {DECOY}/zookeeper-logs, pid_dir: {DECOY}/pid}}",
             "open_ports: 1-65535",
             f"marathon: {{http_port: {DECOY_PORTS['marathon']}}}",

@@ -78,6 +78,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     if adopted.images:
         draft.data["mysql"] = _mysql(adopted.mysql, draft.data.get("mysql", {}))
     draft.data.setdefault("improvements", {}).update(adopted.improvements)
+    draft.data["revert_removed_settings"] = True
     keep_scratch_directories(draft)
     _note_secrets(draft)
     return draft

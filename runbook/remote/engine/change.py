@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.tasks import TaskListing
@@ -76,8 +76,6 @@ class Change:
     """Why a restart that fails after this change cannot be rolled back. A plan shows it."""
     is_secret: bool | None = field(default=None, repr=False, compare=False, kw_only=True)
     """Whether the host must keep no copy of the former files. None: if the change is `irreversible`."""
-    replaces: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False, compare=False, kw_only=True)
-    """By role and name, the current value of each declared setting that the change sets or removes."""
     keeps_former: bool = field(default=False, repr=False, compare=False, kw_only=True)
     """The change replaces a daemon by a new instance, and can keep the former one for a rollback."""
     is_revocable: bool = field(default=False, repr=False, compare=False, kw_only=True)

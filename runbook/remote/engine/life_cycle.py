@@ -23,21 +23,26 @@ from runbook.remote.engine.restartable import DaemonReading
 UNREAD_WRITES = 200
 """How many writes a host remembers that no known daemon reads. A later call may show that one does."""
 
-FormerSettings = dict[str, dict[str, Any]]
-"""By role and name, the value that a setting had before the runbook first changed it; None if it was not set."""
+
+@dataclass(frozen=True)
+class FormerSetting:
+    """The value of a declared setting before `record` first changed it, and the values since. None: it is not set."""
+
+    former: Any
+    written: tuple[Any, ...]
+    record: str
 
 
 @dataclass(frozen=True)
 class UnprovedWrite:
     """The files of one change by `record`, with which no daemon has come back yet.
 
-    The other fields are those of the change: `irreversible`, `replaces` and `keeps_copies`.
+    The other fields are those of the change: `irreversible` and `keeps_copies`.
     """
 
     files: tuple[KeptFile, ...]
     irreversible: str = ""
     record: str = ""
-    replaced: FormerSettings = field(default_factory=dict, repr=False)
     has_copies: bool = True
 
     @property
@@ -75,13 +80,14 @@ class OpenRestart:
 class HostUndo:
     """The state of one host. `writes` has the oldest first.
 
-    `confirmed` has the last write of each file with which a daemon has come back, and `replaced` their former settings.
+    `confirmed` has the last write of each file with which a daemon has come back, and `replaced` the former settings,
+    by role and name.
     """
 
     writes: tuple[UnprovedWrite, ...] = ()
     restarts: tuple[OpenRestart, ...] = ()
     confirmed: tuple[KeptFile, ...] = ()
-    replaced: FormerSettings = field(default_factory=dict, repr=False)
+    replaced: dict[str, dict[str, FormerSetting]] = field(default_factory=dict, repr=False)
 
     def read_by(self, *daemons: DaemonReading) -> list[UnprovedWrite]:
         """Return the writes that changed a setting of one of these daemons."""
@@ -131,8 +137,7 @@ class HostUndo:
         """Return the state after the daemon of a restart has come back."""
         writes = self.read_by(restart.former)
         files = {file.path: file for file in (*self.confirmed, *(file for write in writes for file in write.files))}
-        replaced = merged([self.replaced, *(write.replaced for write in writes)])
-        return replace(self.without(writes, [restart.label]), confirmed=tuple(files.values()), replaced=replaced)
+        return replace(self.without(writes, [restart.label]), confirmed=tuple(files.values()))
 
     def without(self, writes: Sequence[UnprovedWrite] = (), labels: Sequence[str] = ()) -> HostUndo:
         """Return the state without these writes, and without the restarts of these steps.
@@ -167,15 +172,6 @@ class HostUndo:
 
     def _is_awaited(self, write: UnprovedWrite) -> bool:
         return any(restart.former.reads(write.paths) for restart in self.restarts)
-
-
-def merged(oldest_first: Iterable[FormerSettings]) -> FormerSettings:
-    """Return the oldest former value of each setting."""
-    result: FormerSettings = {}
-    for by_role in oldest_first:
-        for role, values in by_role.items():
-            result[role] = values | result.get(role, {})
-    return result
 
 
 def obstacle(restart: Change, of_files: Iterable[str]) -> str:

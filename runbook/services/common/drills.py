@@ -139,7 +139,8 @@ def why_off(site: Site, is_requested: bool) -> str:
 
 def distinct_settings(site: Site, role: DaemonRole) -> list[str]:
     """Return the declared settings of a daemon for a `configuration`. A further host like the others adds nothing."""
-    return sorted({json.dumps(site.declared(host, role), sort_keys=True, default=str) for host in site.having(role)})
+    declared = (site.declared_in_file(host, role) for host in site.having(role))
+    return sorted({json.dumps(settings, sort_keys=True, default=str) for settings in declared})
 
 
 def value_in_use(site: Site, name: str) -> object:

@@ -18,9 +18,11 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import daemon_containers
+from runbook.services.common.daemon.reverting import with_reverted
 from runbook.services.common.drills import distinct_settings, value_in_use
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
+from runbook.services.docker.revertible import HostDaemonJson
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps.deployments import DeployedApp
@@ -31,7 +33,7 @@ from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave import forecast, rolling
 from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.versions.order import review_route
-from runbook.site import HostParameters
+from runbook.site import HostParameters, Site
 from runbook.site.app_chapters import CLOCK, demonstrates
 from runbook.steps.images import apply_images
 from runbook.views.tables import Table
@@ -62,6 +64,13 @@ class DockerHosts(ChapterWithApps):
     def members(self) -> Hosts:
         """The hosts with the role docker."""
         return self.hosts("docker").for_daemons()
+
+    def examine_site(self) -> None:
+        self._chapter_run.use_site(self._with_reverted)
+
+    def _with_reverted(self) -> Site:
+        members = self.members.selected()
+        return with_reverted(self.site, members, "docker", [HostDaemonJson(self.site, host) for host in members])
 
     # 5.1 and 5.2
 

@@ -30,6 +30,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
+from runbook.services.common.daemon.reverting import HostFlags, with_reverted
 from runbook.services.common.drills import distinct_settings, value_in_use, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable
@@ -50,7 +51,7 @@ from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.versions.inventory import Inventory
 from runbook.services.versions.order import UpgradeOrder, awaiting_mesos, review_route, upgrades_daemons
-from runbook.site import HostParameters, app_chapters
+from runbook.site import HostParameters, Site, app_chapters
 from runbook.site.as_found import found_flags
 from runbook.steps import Rpm, saved
 from runbook.views.distribution import Distribution
@@ -103,6 +104,15 @@ class MarathonChapter(ChapterWithApps):
 
     def examine_site(self) -> None:
         refuse_containers(self.members.selected(), "marathon")
+        self._chapter_run.use_site(self._with_reverted)
+
+    def _with_reverted(self) -> Site:
+        members, allowed = self.members.selected(), self.site.marathon.allowed_flags
+        settings = [
+            HostFlags(self.site, host, steps.flag_source(self.site.on(host)), left_to_others=allowed)
+            for host in members
+        ]
+        return with_reverted(self.site, members, "marathon", settings)
 
     # 4.1
 

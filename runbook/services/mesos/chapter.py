@@ -16,10 +16,11 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.results import ApplyResult
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
+from runbook.services.common.daemon.reverting import HostFlags, with_reverted
 from runbook.services.mesos import steps
-from runbook.services.mesos.flags import directories, program_of
+from runbook.services.mesos.flags import MASTER, directories, flag_source, program_of
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
-from runbook.site import Role
+from runbook.site import Role, Site
 from runbook.views.tables import Table
 
 
@@ -49,6 +50,16 @@ class MesosChapter(Chapter):
 
     def examine_site(self) -> None:
         refuse_containers(self.members.selected(), *self.needs)
+        self._chapter_run.use_site(self._with_reverted)
+
+    def _with_reverted(self) -> Site:
+        members, mesos = self.members.selected(), self.site.mesos
+        allowed = (mesos.master if self.program == MASTER else mesos.slave).allowed_flags
+        settings = [
+            HostFlags(self.site, host, flag_source(self.program, self.site.on(host)), left_to_others=allowed)
+            for host in members
+        ]
+        return with_reverted(self.site, members, flag_source(self.program).role, settings)
 
     def _install(self, role: Role, upgrade: Callable[[], ApplyResult]) -> ApplyResult:
         """Install the package, or call `upgrade` if it replaces another version while daemons of `role` run."""

@@ -11,6 +11,7 @@ from IPython.display import display
 from runbook.causes import Area
 from runbook.chapter import Chapter, section
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
+from runbook.events import Note, emit_note
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.logs import LogEnd
 from runbook.findings import Findings
@@ -23,11 +24,12 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
+from runbook.services.common.daemon.reverting import with_reverted
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.connection import connection_steps, readers
-from runbook.services.zookeeper.foreign import foreign_findings
+from runbook.services.zookeeper.foreign import HostZooCfg, foreign_findings
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.member import newest_log
 from runbook.services.zookeeper.rolling import EnsembleStart
@@ -40,7 +42,7 @@ from runbook.services.zookeeper.running import (
     running_members,
 )
 from runbook.services.zookeeper.steps import identity, service, settings
-from runbook.site import HostParameters
+from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
 _LINES = 5
@@ -66,6 +68,7 @@ class ZooKeeper(Chapter):
 
     def examine_site(self) -> None:
         refuse_containers(self._members.selected(), "zookeeper")
+        self._chapter_run.use_site(self._with_reverted)
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
@@ -74,6 +77,12 @@ class ZooKeeper(Chapter):
             refuse_partial_list(self.site, running)
             refuse_split(self.site, running)
             refuse_other_port(self.site, running)
+
+    def _with_reverted(self) -> Site:
+        members, parameters = self._members.selected(), self.site.zookeeper
+        allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
+        settings = [HostZooCfg(self.site, host, left_to_others=allowed) for host in members]
+        return with_reverted(self.site, members, "zookeeper", settings)
 
     @section("1.1", "Address of the ensemble")
     def connection_string(self) -> ApplyResult:
@@ -121,6 +130,9 @@ class ZooKeeper(Chapter):
         if findings and self.mode is Mode.VERIFY:
             hint = "accept them in zookeeper.allowed_settings, or undo them"
             raise DriftFound(str(findings), hint, result=findings)
+        if self.mode is Mode.PLAN:
+            for finding in foreign:
+                emit_note(Note(f"{finding.subject} keeps {finding.evidence}; {finding.hint}"))
         return findings
 
     def _running_members(self) -> dict[str, RunningMember]:

@@ -2,18 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
+from runbook.services.common.daemon.reverting import HostSettings
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.files import MemberFiles
+from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.running import RunningMember, running_members
 from runbook.site import Site
+
+
+@dataclass(frozen=True)
+class HostZooCfg(HostSettings):
+    """The keys of zoo.cfg, as `reverting.py` needs them."""
+
+    def declared(self) -> Mapping[str, Any]:
+        return self.site.declared(self.host, "zookeeper")
+
+    def current(self, facts: HostFacts) -> Mapping[str, Any]:
+        return HostMember(self.site.on(self.host), facts).config.values
 
 
 def foreign_findings(site: Site, members: Hosts) -> list[Finding]:
@@ -35,7 +50,7 @@ def _of_settings(site: Site, host: str, member: RunningMember, allowed: Sequence
     if member.problem:
         yield _unread(host, member.problem)
     for key, value in foreign_settings(member.config, allowed, server_lines(site)).items():
-        hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it there, and restart {KEEP_QUORUM}"
+        hint = f"accept it: zookeeper.allowed_settings: [{key}]; or remove it: zookeeper.settings: {{{key}: null}}"
         evidence = f"{zoo_cfg_path(site.on(host))}: {mask(f'{key}={value}')}"
         yield Finding(host, "foreign setting", evidence, hint)
     for key, value in foreign_properties(member.command, allowed).items():

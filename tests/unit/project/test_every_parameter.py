@@ -403,6 +403,7 @@ CASES: dict[str, Case] = {
     "approvals.0.until": Case("2001-01-01", gate, APPROVED),
     "approvals.0.hosts": Case(["node2"], gate, APPROVED),
     "approvals.0.plan": Case(ONE, gate, APPROVED),
+    "revert_removed_settings": Case(True, of_site(lambda site: site.revert_removed_settings)),  # test_reverting.py
     "require_reason": Case(True, loading, APPROVED),
     "approvers": Case(2, gate, {**APPROVED, "allowed_signers": "signers"}),
     "allowed_signers": Case("other_signers", record, SIGNERS),

@@ -75,12 +75,12 @@ def declarable(flags: Flags, host: HostFacts) -> dict[str, str]:
             is_setting = re.fullmatch(SETTING_VARIABLES, name) is not None
         if not is_setting or name in flags.source.own:
             continue
-        if _is_plain(flag, flags) and in_force(flags, flag) is not False:
+        if is_plain(flag, flags) and in_force(flags, flag) is not False:
             values[name] = flag.value
     return values
 
 
-def _is_plain(flag: ConfiguredFlag, flags: Flags) -> bool:
+def is_plain(flag: ConfiguredFlag, flags: Flags) -> bool:
     """Return whether a value is literal text that a parameter file may have."""
     text = flags.launch.files.get(flag.path, "")
     is_computed = not flag.is_known or re.search(rf"(?m)^[^#\n]*\b{flag.variable or flag.name}[= ].*[$`]", text)

@@ -1,0 +1,52 @@
+"""The keys of daemon.json, as `reverting.py` needs them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from runbook.errors import StepFailed
+from runbook.facts import HostFacts
+from runbook.facts.files import text_of
+from runbook.services.common.daemon.reverting import HostSettings
+from runbook.services.docker.client import SETTINGS
+from runbook.services.docker.settings import DaemonJson
+
+
+@dataclass(frozen=True)
+class HostDaemonJson(HostSettings):
+    """A declared object is merged with the one in the file. So each of its members is a setting, named `KEY MEMBER`."""
+
+    def declared(self) -> Mapping[str, Any]:
+        return _by_member(self.site.declared(self.host, "docker"))
+
+    def current(self, facts: HostFacts) -> Mapping[str, Any]:
+        file = DaemonJson.of_file(text_of(facts, SETTINGS) or "", {})
+        if file.invalid:
+            raise StepFailed(file.invalid)
+        return _by_member(file.content)
+
+    def as_parameters(self, values: Mapping[str, Any], current: Mapping[str, Any]) -> Mapping[str, Any]:
+        declared, upcoming = self.site.declared(self.host, "docker"), {**current, **self.declared(), **values}
+        parameters: dict[str, Any] = {}
+        for name, value in values.items():
+            key, _, member = name.partition(" ")
+            has_members = any(other.startswith(f"{key} ") and upcoming[other] is not None for other in upcoming)
+            if not member:
+                parameters[key] = value
+            elif has_members and declared.get(key, {}) is not None:
+                parameters.setdefault(key, dict(declared.get(key, {})))[member] = value
+            else:
+                parameters[key] = None
+        return parameters
+
+
+def _by_member(content: Mapping[str, Any]) -> dict[str, Any]:
+    settings = {}
+    for key, value in content.items():
+        if isinstance(value, dict):
+            settings |= {f"{key} {member}": item for member, item in value.items()}
+        elif key != "insecure-registries":  # chapter 7 adds to this list
+            settings[key] = value
+    return settings

@@ -1,0 +1,100 @@
+"""A line that leaves `settings` brings back what the members had before it."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+
+from .model import ZOO_CFG, ZOOKEEPER
+from .moves import Command, Edit, Setup
+from .parameters import Parameters
+from .simulation import Simulation, simulated
+
+
+@pytest.fixture(autouse=True)
+def on_the_model() -> Iterator[None]:
+    with simulated():
+        yield
+
+
+def _in_force(simulation: Simulation) -> list[str]:
+    members = sorted(simulation.cluster.running(ZOOKEEPER).items())
+    return ["".join(re.findall(r"maxClientCnxns=(\d+)", process.files[ZOO_CFG])) for _, process in members]
+
+
+def _apply(simulation: Simulation, connections: int, **options: object) -> bool:
+    simulation.play(Edit("connections", connections))
+    return simulation.run(Command(**options))
+
+
+def _set_by_hand(simulation: Simulation, name: str, value: int) -> None:
+    cluster, host = simulation.cluster, simulation.cluster.hosts[name]
+    others = re.sub(r"maxClientCnxns=.*\n", "", host.files[ZOO_CFG])
+    cluster.write(host, ZOO_CFG, f"{others}maxClientCnxns={value}\n")
+    cluster.wait(15.0)
+    cluster.stop(host, ZOOKEEPER)
+    cluster.start(host, ZOOKEEPER)
+    cluster.wait(15.0)
+
+
+def _begin(*, reverts: bool) -> Simulation:
+    simulation = Simulation(Setup("1", Parameters()), Counter())
+    simulation.play(Edit("reverts", reverts))
+    return simulation
+
+
+def test_each_member_gets_back_its_own_value() -> None:
+    simulation = _begin(reverts=True)
+    _set_by_hand(simulation, "node2", 70)
+    before = _in_force(simulation)
+    assert _apply(simulation, 200)
+    assert _apply(simulation, 300)
+    assert _apply(simulation, 0, mode="plan")
+    assert _in_force(simulation) == ["300"] * 3
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == before
+    assert _apply(simulation, 0)
+    assert not simulation.runs[-1].judge.changes
+
+
+def test_a_later_edit_stays() -> None:
+    simulation = _begin(reverts=True)
+    first, _, last = _in_force(simulation)
+    assert _apply(simulation, 200)
+    _set_by_hand(simulation, "node2", 70)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == [first, "70", last]
+
+
+def test_without_the_key_the_value_stays_and_the_plan_says_so() -> None:
+    simulation = _begin(reverts=False)
+    assert _apply(simulation, 200)
+    assert _apply(simulation, 0, mode="plan")
+    assert "maxClientCnxns stays" in str(simulation.runs[-1].record.entries)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == ["200"] * 3
+
+
+@pytest.mark.parametrize("changes", [1, 2])
+def test_an_unconfirmed_value_is_taken_back_without_the_key_too(changes: int) -> None:
+    simulation = _begin(reverts=False)
+    before = _in_force(simulation)
+    assert not _apply(simulation, 200, crash_after=changes)
+    simulation.cluster.wait(15.0)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == before
+    assert not any("=200" in host.files.get(ZOO_CFG, "") for host in simulation.cluster.hosts.values())
+
+
+@pytest.mark.parametrize("changes", [1, 2, 3])
+def test_a_revert_that_was_killed_is_completed(changes: int) -> None:
+    simulation = _begin(reverts=True)
+    before = _in_force(simulation)
+    assert _apply(simulation, 200)
+    assert not _apply(simulation, 0, crash_after=changes)
+    simulation.cluster.wait(15.0)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == before
