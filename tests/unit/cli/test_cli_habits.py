@@ -71,7 +71,7 @@ def test_a_slip_is_refused_with_what_was_meant(typed: str, answer: str) -> None:
 
 
 def test_a_password_and_a_public_key_get_their_own_hints(tmp_path: Path) -> None:
-    with pytest.raises(ParameterError, match="ssh.password: must be a reference to a secret"):
+    with pytest.raises(ParameterError, match="password: must be a reference to a secret"):
         Site.parse("name: x\nssh: {password: x}\nhosts: [{name: a, address: 127.0.0.1}]\n", Path("x.yml"))
     public = tmp_path / "id.pub"
     public.write_text("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA me\n")
