@@ -169,3 +169,10 @@ def test_a_master_votes_if_its_log_or_its_metric_shows_it(
     monkeypatch.setattr(MesosMaster, "metrics", lambda master: {"registrar/log/recovered": master.name == "node2"})
     outcome = voters(parameters, Hosts.of(parameters), needed)
     assert (outcome.holds, outcome.text) == (holds, f"2 of 3 log replicas vote (node1, node2), {needed} needed")
+
+
+def test_no_master_counts_as_a_voter_without_a_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    parameters = site("123", "123")
+    monkeypatch.setattr(MasterEnsemble, "ask", lambda _: masters(REFUSED, 2, 2, replicas=[1, 2, 3]))
+    outcome = voters(parameters, Hosts.of(parameters), 1)
+    assert (outcome.holds, outcome.text) == (False, "no master leads")
