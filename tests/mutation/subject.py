@@ -32,7 +32,9 @@ AREAS = {
     "rollback": (
         "remote/engine/rollback.py",
         "remote/engine/restarts.py",
+        "remote/engine/life_cycle.py",
         "remote/engine/undo_log.py",
+        "remote/engine/untried.py",
         "remote/engine/former_files.py",
     ),
     "limit": ("remote/gates/limit.py", "remote/engine/limited.py", "rollout/approvals/plan_limit.py"),

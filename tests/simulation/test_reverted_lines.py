@@ -86,7 +86,7 @@ def test_an_unconfirmed_value_is_taken_back_without_the_key_too(changes: int) ->
     simulation.cluster.wait(15.0)
     assert _apply(simulation, 0)
     assert _in_force(simulation) == before
-    assert not any("=200" in host.files.get(ZOO_CFG, "") for host in simulation.cluster.hosts.values())
+    assert not any("Cnxns=200" in host.files.get(ZOO_CFG, "") for host in simulation.cluster.hosts.values())
 
 
 @pytest.mark.parametrize("changes", [1, 2, 3])
