@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from .bad_values import EDITS
+from .bad_values import EDITS, VOTING
 from .model import MASTER, SLAVE, ZOOKEEPER, Cluster
-from .moves import Command, Edit, Setup
+from .moves import Command, Edit, Incident, Setup
 from .parameters import Parameters
 from .simulation import PAUSE, Simulation, simulated
 
@@ -118,3 +118,16 @@ def test_the_former_parameters_bring_back_the_former_files(chapter: str) -> None
     simulation.play(replace(edit, value=getattr(Parameters(), edit.name)))
     assert simulation.run(Command())
     assert _files(simulation.cluster) == before
+
+
+@pytest.mark.parametrize("chapter", VOTING)
+def test_a_new_apply_restarts_the_daemon_whose_rollback_a_guard_has_refused(chapter: str) -> None:
+    daemon, edit = VOTING[chapter]
+    simulation = _begin(chapter, edit)
+    assert not simulation.run(Command(meanwhile=Incident("strand", daemon=daemon), when=4))
+    simulation.play(Incident("repair"))
+    for name in simulation.parameters.hosts - simulation.cluster.running(daemon).keys():
+        simulation.play(Incident("revive", name, daemon))
+    simulation.play(replace(edit, value=getattr(Parameters(), edit.name)))
+    assert simulation.run(Command())
+    assert not list(Parameters().differences(simulation.cluster, chapter))

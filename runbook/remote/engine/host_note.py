@@ -1,6 +1,6 @@
 """The file in which a host remembers its changes (`life_cycle.py`), for any later run on any workstation.
 
-docs/reference/rollback.md describes the format. Only root can read the file: a former setting may be a secret.
+docs/record-format.md describes the format. Only root can read the file: a former setting may be a secret.
 """
 
 from __future__ import annotations
@@ -62,6 +62,8 @@ def read(host: HostFacts) -> HostUndo | None:
     except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
         raise _damaged(f"it is not a note of format {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
+    if not all(write.files for write in state.writes):
+        raise _damaged("it has a write without a file")
     if not all(kept.is_well_formed for kept in files):
         raise _damaged("it names a copy outside the runbook's backups")
     return state

@@ -86,6 +86,14 @@ class Shop:
         entries = {event["host"]: event for event in self.journal if event["event"] == "undo_log"}
         self.hosts = replace(self.hosts, undo=UndoLog(lambda: entries), rolls_back=True)
 
+    def begin_anew(self) -> None:
+        """Forget the journal too, as a run on another workstation does."""
+        self.hosts = replace(self.hosts, undo=UndoLog(announces=True), record=f"{self.hosts.record}-next")
+        self.journal.clear()
+
+    def notes(self) -> list[str]:
+        return [event["text"] for event in self.journal if event["event"] == "note"]
+
 
 @pytest.fixture
 def shop(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
@@ -299,3 +307,89 @@ def test_the_plan_names_a_step_that_a_rollback_does_not_undo(shop: Shop) -> None
     migration = Command("migrate", "false", "true")
     plan = replace(shop.hosts, mode=Mode.PLAN).apply(lambda host: [migration, *shop.steps("new")(host)])
     assert plan.results[2].summary.endswith(f"a rollback does not undo {migration.label}")
+
+
+# a new run, which has only the notes of the hosts
+
+
+def _note(shop: Shop) -> Path:
+    return shop.path("node1", "state/changes.json")
+
+
+def test_a_new_run_names_the_change_that_was_killed_and_takes_it_back(shop: Shop) -> None:
+    files = shop.files()
+    with at(kill, event="rollback"), pytest.raises(Killed):
+        shop.roll("exits")
+    assert _note(shop).stat().st_mode & 0o777 == 0o600
+    shop.begin_anew()
+    with pytest.raises(ApplyFailed, match="runs again, and is well"):
+        shop.roll("exits")
+    assert any(text.startswith("unfinished change on node1: service shop") for text in shop.notes())
+    assert (shop.files(), shop.running("node1")) == (files, "good")
+
+
+@pytest.mark.parametrize("content", ["good", "corrected"])
+def test_a_new_run_completes_a_killed_change_with_its_own_parameters(shop: Shop, content: str) -> None:
+    with at(kill, event="rollback"), pytest.raises(Killed):
+        shop.roll("exits")
+    shop.begin_anew()
+    shop.roll(content)
+    assert [shop.running(host) for host in shop.hosts] == [content, content]
+    shop.begin_anew()
+    shop.roll(content)
+    assert not shop.notes()
+
+
+def test_an_untried_file_that_someone_has_edited_is_not_taken_back(shop: Shop) -> None:
+    shop.hosts.apply(lambda host: [shop.file(host, "new")], read_by=lambda host: [shop.service(host)])
+    shop.path("node1").write_text("by hand")
+    shop.hosts.take_back()
+    assert [shop.path(host).read_text() for host in shop.hosts] == ["by hand", "good"]
+    assert any(text.startswith("node1: the next start") for text in shop.notes())
+
+
+def test_a_drift_that_was_repaired_does_not_return(shop: Shop) -> None:
+    shop.path("node1").write_text("drift")
+    shop.hosts.apply(lambda host: [shop.file(host, "good")], read_by=lambda host: [shop.service(host)])
+    shop.hosts.take_back()
+    assert shop.path("node1").read_text() == "good"
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "writes": 3}', '{"format": 1, "writes": [{"files": []}]}'])
+def test_a_damaged_note_is_reported_and_set_aside_by_the_next_change(shop: Shop, text: str) -> None:
+    _note(shop).write_text(text)
+    shop.begin_anew()
+    pid = shop.pid("node1")
+    shop.roll("good")
+    assert "changes.json is damaged" in shop.notes()[0]
+    assert (shop.pid("node1"), _note(shop).read_text()) == (pid, text)
+    shop.roll("new")
+    assert _note(shop).with_suffix(".json.damaged").read_text() == text
+
+
+def test_the_note_of_a_later_release_refuses_a_change(shop: Shop) -> None:
+    _note(shop).write_text('{"format": 2}')
+    shop.begin_anew()
+    with pytest.raises(ApplyFailed, match="format 2, of a later release"):
+        shop.roll("new")
+    assert (shop.path("node1").read_text(), _note(shop).read_text()) == ("good", '{"format": 2}')
+
+
+# signals
+
+
+def _interrupt() -> None:
+    os.kill(os.getpid(), signal.SIGINT)
+
+
+@pytest.mark.parametrize(
+    ("content", "error", "running"), [("new", KeyboardInterrupt, "new"), ("exits", ApplyFailed, "good")]
+)
+def test_ctrl_c_lets_a_restart_end_with_its_rollback_and_begins_no_other(
+    shop: Shop, content: str, error: type[BaseException], running: str
+) -> None:
+    signals, other = [_interrupt], shop.pid("node2")
+    with at(lambda: signals and signals.pop()(), event="undo_log", host="node1"), pytest.raises(error):
+        shop.roll(content)
+    assert (shop.running("node1"), shop.path("node1").read_text()) == (running, running)
+    assert (shop.pid("node2"), shop.path("node2").read_text()) == (other, "good")
