@@ -4,7 +4,7 @@
    file gets an `OpenRestart` that has not begun.
 2. *Restarted* (`with_begun`): the restart has begun. It stays open until it is judged.
 3. *Confirmed* (`with_confirmed`): the daemon is back and well, so nothing returns any more.
-4. *Taken back* (`without`): the former files are in place again, after a failed restart or without any.
+4. *Taken back* (`without`): the former files are in place again, after a failed restart (`with_failed`) or without any.
 
 `undo_log.py` stores each state before the change that it describes.
 """
@@ -59,6 +59,7 @@ class OpenRestart:
     irreversible: why there is no way back. keeps_former: as in `Change`.
     failed: None until the rollback is due; then the instance that failed, or an empty text if none ran.
     has_begun: False while only files are written. record: the last one that worked on it.
+    loaded: the new files that the failed instance runs with, by that instance. Once they are back, no time shows that.
     """
 
     label: str
@@ -69,6 +70,7 @@ class OpenRestart:
     failed: str | None = None
     has_begun: bool = True
     record: str = ""
+    loaded: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def is_revocable(self) -> bool:
@@ -132,6 +134,13 @@ class HostUndo:
         shared = tuple(path for path in restart.former.shared if any(path in write.paths for write in self.writes))
         former = replace(restart.former, shared=shared)
         return self.with_restart(replace(restart, former=former, irreversible=irreversible, has_begun=True))
+
+    def with_failed(self, restart: OpenRestart) -> HostUndo:
+        """Return the state with a restart whose rollback is due."""
+        if not restart.failed or restart.failed in restart.loaded:
+            return self.with_restart(restart)
+        paths = tuple(sorted({path for write in self.read_by(restart.former) for path in write.paths}))
+        return self.with_restart(replace(restart, loaded={restart.failed: paths}))
 
     def with_confirmed(self, restart: OpenRestart) -> HostUndo:
         """Return the state after the daemon of a restart has come back."""

@@ -456,7 +456,8 @@ class HostRun:
             error = None
             try:
                 # In verify mode nothing is going to change.
-                run.change = run.plan(NOTHING if self.mode is Mode.VERIFY else frozenset(touched))
+                pending = NOTHING if self.mode is Mode.VERIFY else frozenset(touched)
+                run.change = run.plan(pending | self._outdated(run))
             except StepFailed as failure:
                 if altered_by is None:
                     self._refuse(run, failure, frozenset(touched))
@@ -472,6 +473,14 @@ class HostRun:
         if self.mode is Mode.APPLY and not self.changes:
             for run in self._wave:
                 self._accept(run)
+
+    def _outdated(self, run: StepRun) -> frozenset[str]:
+        """Return the files that a rollback has put back under a daemon, if it has not restarted that daemon."""
+        daemon = as_daemon(run.step)
+        restart = self.undo[self.host].restart_by(run.step.label) if self.undo and daemon else None
+        if daemon is None or restart is None or not restart.loaded or run.error:
+            return NOTHING
+        return frozenset(restart.loaded.get(daemon.read_daemon(run.facts).instance, ()))
 
     def _plan_later_gates(self, touched: frozenset[str]) -> None:
         """Find the changes after the wave whose gates must be approved before it."""
