@@ -22,7 +22,7 @@ from runbook.services.common.daemon.reverting import with_reverted
 from runbook.services.common.drills import distinct_settings, value_in_use
 from runbook.services.common.sections import record_unavailable, skipped
 from runbook.services.docker import checks, client, diagnose, steps, tables
-from runbook.services.docker.revertible import HostDaemonJson
+from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.marathon.apps.deployments import DeployedApp
@@ -70,7 +70,7 @@ class DockerHosts(ChapterWithApps):
 
     def _with_reverted(self) -> Site:
         members = self.members.selected()
-        return with_reverted(self.site, members, "docker", [HostDaemonJson(self.site, host) for host in members])
+        return with_reverted(self.site, members, "docker", [RevertibleDaemonJson(self.site, host) for host in members])
 
     # 5.1 and 5.2
 

@@ -9,13 +9,13 @@ from typing import Any
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import text_of
-from runbook.services.common.daemon.reverting import HostSettings
+from runbook.services.common.daemon.reverting import Revertible
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.settings import DaemonJson
 
 
 @dataclass(frozen=True)
-class HostDaemonJson(HostSettings):
+class RevertibleDaemonJson(Revertible):
     """A declared object is merged with the one in the file. So each of its members is a setting, named `KEY MEMBER`."""
 
     def declared(self) -> Mapping[str, Any]:
@@ -43,7 +43,7 @@ class HostDaemonJson(HostSettings):
 
 
 def _by_member(content: Mapping[str, Any]) -> dict[str, Any]:
-    settings = {}
+    settings: dict[str, Any] = {}
     for key, value in content.items():
         if isinstance(value, dict):
             settings |= {f"{key} {member}": item for member, item in value.items()}

@@ -30,7 +30,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
-from runbook.services.common.daemon.reverting import HostFlags, with_reverted
+from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.common.drills import distinct_settings, value_in_use, why_off
 from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped, unavailable
@@ -109,7 +109,7 @@ class MarathonChapter(ChapterWithApps):
     def _with_reverted(self) -> Site:
         members, allowed = self.members.selected(), self.site.marathon.allowed_flags
         settings = [
-            HostFlags(self.site, host, steps.flag_source(self.site.on(host)), left_to_others=allowed)
+            RevertibleFlags(self.site, host, steps.flag_source(self.site.on(host)), left_to_others=allowed)
             for host in members
         ]
         return with_reverted(self.site, members, "marathon", settings)

@@ -24,14 +24,15 @@ from runbook.remote.results import ApplyResult
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.daemon.reverting import with_reverted
+from runbook.services.common.daemon.reverting import name_leftover, with_reverted
 from runbook.services.common.typed_table import whole_numbers
 from runbook.services.zookeeper import data_first, install
 from runbook.services.zookeeper.checks import Ensemble, read_alike, written_and_read
 from runbook.services.zookeeper.connection import connection_steps, readers
-from runbook.services.zookeeper.foreign import HostZooCfg, foreign_findings
+from runbook.services.zookeeper.foreign import RevertibleZooCfg, foreign_findings
 from runbook.services.zookeeper.marathon import WORKS, before_restart, canary, without_restart
 from runbook.services.zookeeper.member import newest_log
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE
 from runbook.services.zookeeper.rolling import EnsembleStart
 from runbook.services.zookeeper.running import (
     RunningMember,
@@ -81,7 +82,7 @@ class ZooKeeper(Chapter):
     def _with_reverted(self) -> Site:
         members, parameters = self._members.selected(), self.site.zookeeper
         allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
-        settings = [HostZooCfg(self.site, host, left_to_others=allowed) for host in members]
+        settings = [RevertibleZooCfg(self.site, host, left_to_others=allowed) for host in members]
         return with_reverted(self.site, members, "zookeeper", settings)
 
     @section("1.1", "Address of the ensemble")
@@ -147,6 +148,9 @@ class ZooKeeper(Chapter):
         Raises ApplyFailed and CheckFailed with the findings of the diagnosis (1.3).
         """
         running = self._running_members()
+        manual = [host.name for host in self._members if not self.site.on(host).zookeeper.start_at_boot]
+        way = f"`systemctl disable {UNIT}` ends its starts at boot"
+        name_leftover(self._members.only(*manual), UNIT_FILE, OWN_UNIT, "zookeeper.start_at_boot", way)
         if self.mode is Mode.PLAN:
             self._show_data_left_out(running)
         if self.mode is Mode.APPLY:

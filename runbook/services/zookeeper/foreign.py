@@ -11,7 +11,7 @@ from runbook.facts import FactUnknown, HostFacts, Unknown
 from runbook.findings import Finding
 from runbook.remote.hosts import Hosts
 from runbook.secrets import mask
-from runbook.services.common.daemon.reverting import HostSettings
+from runbook.services.common.daemon.reverting import Revertible
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.zookeeper.config import foreign_properties, foreign_settings, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.files import MemberFiles
@@ -21,7 +21,7 @@ from runbook.site import Site
 
 
 @dataclass(frozen=True)
-class HostZooCfg(HostSettings):
+class RevertibleZooCfg(Revertible):
     """The keys of zoo.cfg, as `reverting.py` needs them."""
 
     def declared(self) -> Mapping[str, Any]:

@@ -47,9 +47,11 @@ from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
 from runbook.operations.move_registry.steps import retired_container
 from runbook.remote import serving
+from runbook.remote.engine import host_note
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import script_of
 from runbook.remote.engine.former_files import FormerFile, KeptFile, keeping
+from runbook.remote.engine.life_cycle import HostUndo
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.rollback import FormerDaemon
 from runbook.remote.engine.step import Step
@@ -493,6 +495,7 @@ def _of_rollback(site: Site) -> Mapping[str, str]:
     restart = Change("", actions=("stop", "start"), is_revocable=True)
     back = Change("", actions=("start",), content=b"user=root\nunit=''\n", is_rollback=True)
     return {
+        "note of a host": host_note.writing(HostUndo(), is_damaged=True).text,
         "change that keeps its file": keeping([KEPT], steps.File(KEPT.path, "x").script(WRITES[0])),
         "revocable restart of ZooKeeper": member.script(restart),
         "revocable start of ZooKeeper": member.script(replace(restart, actions=("start",))),

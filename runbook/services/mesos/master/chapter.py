@@ -21,6 +21,7 @@ from runbook.services.common import logs
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags, FlagSource
 from runbook.services.common.daemon.refusals import steps_by_host
+from runbook.services.common.daemon.reverting import name_leftover
 from runbook.services.common.sections import if_available, selected_for, unavailable
 from runbook.services.common.systems import with_systemd
 from runbook.services.mesos.chapter import MesosChapter
@@ -160,10 +161,12 @@ class MesosMasters(MesosChapter):
     @section("2.2.7", "One log file per program")
     def syslog(self) -> ApplyResult | CheckResult:
         """Configure rsyslog and logrotate to keep one file per program, on all hosts whose daemons log to syslog."""
+        hosts = self.hosts().only(*(host.name for host in self.site.hosts if syslog.ROLES.intersection(host.roles)))
         if not self.site.improvements.log_rotation:
+            way = f"to end the rotation, remove it and {syslog.rotation_path(self.site)}, and restart rsyslog"
+            name_leftover(hosts, self.site.syslog.config, syslog.HEADER, "improvements.log_rotation", way)
             return self.check("each daemon has a rotated log file", lambda: _NO_ROTATION)
-        names = [host.name for host in self.site.hosts if syslog.ROLES.intersection(host.roles)]
-        return self.hosts().only(*names).for_daemons().apply(syslog.steps(self.site), name="rsyslog")
+        return hosts.for_daemons().apply(syslog.steps(self.site), name="rsyslog")
 
     @section("2.2.7 delivery", "Log lines reach their files")
     def delivery(self) -> CheckResult:
