@@ -177,7 +177,7 @@ def _sent(transport: paramiko.Transport, send: Callable[[], list[str]]) -> list[
     try:
         return _ask(transport, send)
     except paramiko.AuthenticationException as error:
-        has_answered = transport.is_active() or getattr(transport, "farewell", "")
+        has_answered = transport.is_active() or bool(getattr(transport, "farewell", None))
         if has_answered and not isinstance(error, PasswordRefused):
             raise PasswordRefused("its sshd did not accept the password") from error
         raise
