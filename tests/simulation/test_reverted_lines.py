@@ -98,3 +98,26 @@ def test_a_revert_that_was_killed_is_completed(changes: int) -> None:
     simulation.cluster.wait(15.0)
     assert _apply(simulation, 0)
     assert _in_force(simulation) == before
+
+
+def test_a_drift_that_was_repaired_does_not_return() -> None:
+    simulation = _begin(reverts=True)
+    for name in simulation.parameters.hosts:
+        _set_by_hand(simulation, name, 200)
+    host = simulation.cluster.hosts["node2"]
+    simulation.cluster.write(host, ZOO_CFG, host.files[ZOO_CFG].replace("Cnxns=200", "Cnxns=1"))
+    assert _apply(simulation, 200)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == ["200"] * 3
+
+
+def test_a_host_forgets_a_value_that_has_returned() -> None:
+    simulation = _begin(reverts=True)
+    assert _apply(simulation, 200)
+    assert _apply(simulation, 0)
+    _set_by_hand(simulation, "node2", 70)
+    _set_by_hand(simulation, "node3", 200)
+    by_hand = _in_force(simulation)
+    for connections in (0, 300, 0):
+        assert _apply(simulation, connections)
+    assert _in_force(simulation) == by_hand

@@ -186,8 +186,8 @@ class EnsembleOperation(Operation):
         if Ensemble.ask(site)[host.name].mode != "leader":
             return
         running = service(site.on(host), hosts=self._alive)
-        self.on([host]).apply([replace(running, running=False)])
         try:
+            self.on([host]).apply([replace(running, running=False)])
             self.wait_until("another member leads", lambda: Ensemble.ask(site).led())
         finally:
             self.on([host]).apply([running])

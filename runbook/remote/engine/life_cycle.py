@@ -11,7 +11,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -26,11 +26,15 @@ UNREAD_WRITES = 200
 
 @dataclass(frozen=True)
 class FormerSetting:
-    """The value of a declared setting before `record` first changed it, and the values since. None: it is not set."""
+    """The value of a declared setting before `record` first changed it, and the values since. None: it is not set.
+
+    `is_returning`: the former value is being brought back. The next confirmed restart of the daemon ends the entry.
+    """
 
     former: Any
     written: tuple[Any, ...]
     record: str
+    is_returning: bool = False
 
 
 @dataclass(frozen=True)
@@ -83,7 +87,7 @@ class HostUndo:
     """The state of one host. `writes` has the oldest first.
 
     `confirmed` has the last write of each file with which a daemon has come back, and `replaced` the former settings,
-    by role and name.
+    by the label of the daemon's step and by name.
     """
 
     writes: tuple[UnprovedWrite, ...] = ()
@@ -146,7 +150,14 @@ class HostUndo:
         """Return the state after the daemon of a restart has come back."""
         writes = self.read_by(restart.former)
         files = {file.path: file for file in (*self.confirmed, *(file for write in writes for file in write.files))}
-        return replace(self.without(writes, [restart.label]), confirmed=tuple(files.values()))
+        state = replace(self.without(writes, [restart.label]), confirmed=tuple(files.values()))
+        settings = self.replaced.get(restart.label, {})
+        staying = {name: setting for name, setting in settings.items() if not setting.is_returning}
+        return state.with_replaced({restart.label: staying})
+
+    def with_replaced(self, settings: Mapping[str, dict[str, FormerSetting]]) -> HostUndo:
+        """Return the state with these former settings of some daemons."""
+        return replace(self, replaced={label: item for label, item in {**self.replaced, **settings}.items() if item})
 
     def without(self, writes: Sequence[UnprovedWrite] = (), labels: Sequence[str] = ()) -> HostUndo:
         """Return the state without these writes, and without the restarts of these steps.

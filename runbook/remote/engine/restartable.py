@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from runbook.facts import HostFacts
+from runbook.facts.files import PathStatus
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import Step
@@ -60,7 +61,12 @@ class Restartable(FactStep):
         """Return what one of its files has now that the running daemon has not loaded; nothing if it runs with it.
 
         Each key describes a setting, without a secret. Its value tells whether that can cost tasks, data or a quorum.
+        By default, only the time of a `costly` file shows that.
         """
+        daemon = self.read_daemon(host)
+        file = host.value(PathStatus(path)) if path in daemon.costly else None
+        if file is not None and file.modified > daemon.started:
+            return {f"modified at {file.modified}": True}
         return {}
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:

@@ -30,7 +30,7 @@ def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> Non
 
     `runs` has one without steps for each host.
     """
-    written = [run for run in runs if undo.daemons(run.host) and undo[run.host].writes]
+    written = [run for run in runs if undo[run.host].writes]
     outcomes = run_concurrently(lambda run: list(_on_host(run, undo, approval)), written, workers=OPENING)
     hosts: dict[Note, list[str]] = defaultdict(list)
     for run, notes in zip(written, outcomes, strict=True):
@@ -52,6 +52,11 @@ def _on_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
         except RunbookError as error:
             paths = sorted({path for write in writes for path in write.paths})
             yield Note.warning(f"{_STAYS} {first(paths, 6)}, which could not be taken back: {error.message}")
+    state = undo[run.host]
+    for restart in state.restarts:  # of a later chapter, for a file that an earlier one has written
+        if restart.label not in undo.daemons(run.host) and restart.record == run.record and not restart.has_begun:
+            paths = sorted({path for write in state.read_by(restart.former) for path in write.paths})
+            yield Note.warning(f"{restart.label} was not restarted: {_STAYS} {first(paths, 6)}")
 
 
 def _waiting_for(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[UnprovedWrite]:
@@ -72,7 +77,7 @@ def _of_daemon(
 ) -> Iterator[Note]:
     facts = run.read_for(daemon)
     now, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
-    if not now.instance or (restart and restart.former.instance != now.instance):
+    if not now.instance or (restart and (restart.has_begun or restart.former.instance != now.instance)):
         return  # a first installation, or a restart that only its health can judge
     if restart is None:
         writes = [write for write in writes if not write.has_copies or write.files[0].came_after(now.started, facts)]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,6 +26,9 @@ class RevertibleDaemonJson(Revertible):
         if file.invalid:
             raise StepFailed(file.invalid)
         return _by_member(file.content)
+
+    def unloaded(self, facts: HostFacts) -> Collection[str]:
+        return DaemonJson.of(facts).waiting_keys
 
     def as_parameters(self, values: Mapping[str, Any], current: Mapping[str, Any]) -> Mapping[str, Any]:
         declared, upcoming = self.site.declared(self.host, "docker"), {**current, **self.declared(), **values}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -17,6 +17,7 @@ from runbook.services.zookeeper.config import foreign_properties, foreign_settin
 from runbook.services.zookeeper.files import MemberFiles
 from runbook.services.zookeeper.member import HostMember
 from runbook.services.zookeeper.running import RunningMember, running_members
+from runbook.services.zookeeper.steps import service
 from runbook.site import Site
 
 
@@ -29,6 +30,10 @@ class RevertibleZooCfg(Revertible):
 
     def current(self, facts: HostFacts) -> Mapping[str, Any]:
         return HostMember(self.site.on(self.host), facts).config.values
+
+    def unloaded(self, facts: HostFacts) -> Collection[str]:
+        site = self.site.on(self.host)
+        return self.current(facts).keys() if service(site).drift_in(facts, zoo_cfg_path(site)) else ()
 
 
 def foreign_findings(site: Site, members: Hosts) -> list[Finding]:

@@ -232,7 +232,7 @@ def test_the_guard_of_the_service_can_refuse_its_start(shop: Shop) -> None:
 def test_the_files_of_a_refused_restart_wait_until_they_are_taken_back(shop: Shop) -> None:
     files, pid = shop.files(), shop.pid("node1")
     shop.hosts.apply(lambda host: [shop.file(host, "new")])
-    with pytest.raises(CheckFailed, match="the quorum stays"):
+    with pytest.raises(CheckFailed, match=r"node1, node2: not restarted; .* untried .*shop\.conf"):
         shop.roll("new", guard=lambda *_: [Precondition("the quorum stays", lambda: CheckOutcome(False, "no"), 0.0)])
     assert shop.path("node1").read_text() == "new"
     shop.hosts.take_back()

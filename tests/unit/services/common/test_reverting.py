@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from runbook.remote.engine import host_note
-from runbook.remote.engine.life_cycle import FormerSetting, HostUndo
-from runbook.services.common.daemon.reverting import OPAQUE, compared
+from runbook.remote.engine.life_cycle import FormerSetting
+from runbook.services.common.daemon.reverting import OPAQUE, Comparison
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.site import Site
@@ -17,8 +17,11 @@ from tests.support.models.host import ModelHost
 FORMAT_1 = Path(__file__).parents[3] / "payloads" / "host-notes" / "format-1.json"
 
 
-def comparison(known, declared, current, reverts=True):
-    return compared(known, declared, current, HostUndo(), "now", reverts=reverts)
+def comparison(known, declared, current):
+    result = Comparison()
+    result.add_declared(known, declared, current, ["unloaded"], "now")
+    result.add_removed({name: known[name] for name in known.keys() - declared}, current, (), reverts=True)
+    return result
 
 
 @pytest.mark.parametrize(
@@ -26,12 +29,13 @@ def comparison(known, declared, current, reverts=True):
     [
         ("gc_delay", {}, {"gc_delay": FormerSetting(None, ("new",), "now")}),
         ("gc_delay", {"gc_delay": "old"}, {"gc_delay": FormerSetting("old", ("new",), "now")}),
-        ("gc_delay", {"gc_delay": "new"}, {}),
+        ("gc_delay", {"gc_delay": "new"}, {"gc_delay": FormerSetting("new", ("new",), "now")}),
+        ("unloaded", {"unloaded": "drift"}, {}),
         ("gc_delay", {"gc_delay": OPAQUE}, {}),
         ("store_password", {"store_password": "old"}, {}),
     ],
 )
-def test_only_a_plain_value_that_will_be_replaced_is_remembered(name, current, remembered):
+def test_only_a_plain_value_in_force_is_remembered(name, current, remembered):
     assert comparison({}, {name: "new"}, current).remembered == remembered
 
 
@@ -74,5 +78,5 @@ def test_a_note_of_format_1_opens():
     (unfinished,) = note.unfinished()
     assert unfinished.startswith("service zookeeper did not come back")
     assert "zoo.cfg" in unfinished
-    assert note.replaced["zookeeper"]["maxClientCnxns"].written == ("200",)
+    assert note.replaced["service zookeeper"]["maxClientCnxns"].written == ("200",)
     assert note.confirmed
