@@ -132,8 +132,7 @@ $(VENV)/.third-party: rehearsal/tests/contract/third_party/requirements.txt | $(
 	@touch $@
 
 # Only a test with the mark `flaky` and its reason is repeated (tests/support/reruns.py); its first failure is shown.
-# The tests on nodes run in one process, and all others, which often wait, in two more. Contract tests come last: they use
-# the lab's engine, which the first tests on nodes kill.
+# The tests on nodes run in one process, and all others, which often wait, in two more.
 .PHONY: test-integration
 test-integration: new-nodes lab $(VENV)/.third-party ## the tests on the lab, with real servers and in a browser; recreates the lab's nodes
 	$(call need,$(ALL_PROGRAMS))
@@ -173,7 +172,7 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 	$(BIN)/jupyter lab --notebook-dir=.
 
 # The values of the mark `long(part=…)`.
-PARTS := backups changes export guides layouts members readings rebuild servers sweep troubles
+PARTS := backups changes chapters export guides layouts members readings rebuild servers sweep troubles variants
 .PHONY: test-long
 test-long: known-part new-nodes environment $(VENV)/.third-party ## one PART of the long tests; recreates the lab's nodes
 	$(call need,$(ALL_PROGRAMS))
@@ -183,10 +182,12 @@ test-long: known-part new-nodes environment $(VENV)/.third-party ## one PART of 
 known-part:
 	@[ -n "$(filter $(PART),$(PARTS))" ] || { echo "name one of these with PART=: $(PARTS)" >&2; exit 1; }
 
+# Contract tests come last: they use the lab's engine, which a test on nodes kills.
 .PHONY: test-operations
 test-operations: new-nodes environment $(VENV)/.third-party ## all those parts but the sweep; recreates the lab's nodes
 	$(call need,$(ALL_PROGRAMS))
-	$(PYTEST) --durations 15 -m 'long and not long(part="sweep")'
+	$(PYTEST) --durations 15 -m 'long and not long(part="sweep")' \
+		tests/browser tests/lab tests/unit tests/simulation tests/contract rehearsal/tests
 
 .PHONY: sweep
 sweep: new-nodes environment ## kill rollouts at many moments, and resume them; recreates the lab's nodes

@@ -116,6 +116,7 @@ def test_an_app_is_scaled_and_its_output_read(page: Page, board: Console, marath
     assert verify(board.records[-1]).ok
 
 
+@pytest.mark.long(part="chapters")
 def test_a_stopped_slave_turns_and_returns(page: Page, lab: Lab) -> None:
     node = lab.nodes[2]
     press(page, "Slaves")
@@ -143,6 +144,7 @@ def test_the_contrast_is_sufficient_in_light_and_dark(page: Page) -> None:
         assert [text for text in texts if text[0] < 4.5] == [], (scheme, tab)
 
 
+@pytest.mark.long(part="chapters")
 def test_the_board_works_in_jupyterlab(marathon: Marathon, lab: Lab, browser: Browser, tmp_path: Path) -> None:
     with jupyterlab(tmp_path) as server:
         opening = f"from runbook.chapters import ClusterBoard\nboard = ClusterBoard.open('{lab.site_file}')"

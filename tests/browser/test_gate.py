@@ -89,6 +89,7 @@ def test_refused_gate_stops_the_notebook_with_a_hint(page: Page) -> None:
     expect(output(page, 2)).to_have_count(0)
 
 
+@pytest.mark.long(part="variants")
 def test_interrupted_gate_is_not_approved(page: Page) -> None:
     interrupt(page)
     expect(output(page, 1)).to_contain_text("KeyboardInterrupt")
@@ -107,6 +108,7 @@ def without_subshells(jupyterlab: JupyterLab, browser: Browser) -> Iterator[Page
         yield page
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(("typed", "printed"), [("restart-docker", "approved by typed"), ("no", "GateRefused")])
 def test_answer_is_typed_if_buttons_cannot_be_pressed(without_subshells: Page, typed: str, printed: str) -> None:
     page = run_to_gate(without_subshells)

@@ -191,6 +191,7 @@ def test_a_deleted_tag_disappears_from_the_page_and_the_registry(
     assert [(gate["name"], gate["answer"]) for gate in section["gates"]] == [("delete-tag", "approved")]
 
 
+@pytest.mark.long(part="variants")
 def test_an_approval_waits_for_the_required_reason(
     shop: Pusher, registry: Running, ssh: str, browser: Browser, tmp_path: Path
 ) -> None:
@@ -209,6 +210,7 @@ def test_an_approval_waits_for_the_required_reason(
     assert (gate["answer"], gate["reason"]) == ("approved", "ticket 4711")
 
 
+@pytest.mark.long(part="variants")
 def test_ctrl_c_names_the_running_action_and_a_second_one_does_not_cut_it_off(
     shop: Pusher, registry: Running, host: fleet.Fleet, ssh: str, browser: Browser, tmp_path: Path
 ) -> None:
@@ -249,6 +251,7 @@ def test_a_deletion_asks_again_for_a_tag_that_moved_meanwhile(shop: Pusher, regi
     assert sorted(tags(registry, "web/shop")) == ["1.0", "1.1", "stable"]
 
 
+@pytest.mark.long(part="variants")
 def test_an_image_is_promoted(shop: Pusher, registry: Running, page: Page) -> None:
     choose(page, "web/shop", "1.1")
     press(page, "Tag…")
@@ -263,6 +266,7 @@ def test_an_image_is_promoted(shop: Pusher, registry: Running, page: Page) -> No
     expect(page.get_by_label("Repositories").locator("option")).to_have_text(["prod/shop:2016-06"])
 
 
+@pytest.mark.long(part="variants")
 def test_the_page_can_be_used_by_keyboard(shop: Pusher, page: Page) -> None:
     page.get_by_label("Search", exact=True).focus()
     page.keyboard.type("service-2")
@@ -324,6 +328,7 @@ def test_page_and_kernel_require_the_token(console: Console, page: Page, browser
     other.context.close()
 
 
+@pytest.mark.long(part="variants")
 def test_a_killed_kernel_leaves_a_session_that_died(
     shop: Pusher, registry: Running, console: Console, browser: Browser
 ) -> None:
@@ -362,6 +367,7 @@ def _state(process: int) -> str:
     return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0]
 
 
+@pytest.mark.long(part="variants")
 def test_the_console_works_in_jupyterlab(
     shop: Pusher, registry: Running, ssh: str, jupyterlab: JupyterLab, browser: Browser, tmp_path: Path
 ) -> None:
@@ -387,6 +393,7 @@ def test_the_console_works_in_jupyterlab(
     page.close()
 
 
+@pytest.mark.long(part="variants")
 def test_closing_the_page_ends_the_session(console: Console, own_page: Page) -> None:
     directory = console.records[-1]
     assert not (directory / record.RECORD).exists()
@@ -396,6 +403,7 @@ def test_closing_the_page_ends_the_session(console: Console, own_page: Page) -> 
     assert (history.outcome, history.closed) == ("ok", True)
 
 
+@pytest.mark.long(part="variants")
 def test_a_session_ends_after_its_page_disappeared(abandoned: Path) -> None:
     until((abandoned / record.RECORD).exists)
     history = record.history_of(abandoned)

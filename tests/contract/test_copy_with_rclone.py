@@ -64,6 +64,7 @@ def copy_of(store: Store) -> Store:
     return Store.open(store.root.with_name("backups"))
 
 
+@pytest.mark.long(part="servers")
 def test_a_rerun_completes_a_copy_that_was_interrupted_within_a_file(store: Store) -> None:
     with store.writer("test", Recipients()) as writer:
         writer.add("database/content", [os.urandom(8 << 20)])
@@ -81,6 +82,7 @@ def test_a_rerun_completes_a_copy_that_was_interrupted_within_a_file(store: Stor
     assert copy_of(store).backup(backup.id).faults() == {}
 
 
+@pytest.mark.long(part="servers")
 def test_a_truncated_file_of_any_kind_is_replaced_even_beside_a_partial_backup(store: Store) -> None:
     made(store, 2, database=CORRUPT)
     keep_proofs(made(store, 1, database=WHOLE), "first", {"database": ProofResult.EQUAL})
@@ -92,6 +94,7 @@ def test_a_truncated_file_of_any_kind_is_replaced_even_beside_a_partial_backup(s
     assert {path: path.read_bytes() for path in copied} == copied
 
 
+@pytest.mark.long(part="servers")
 def test_a_later_proof_reaches_the_copy_and_later_damage_does_not(store: Store) -> None:
     backup = made(store, 1, database=WHOLE)
     keep_proofs(backup, "first", {"database": ProofResult.EQUAL})

@@ -127,6 +127,7 @@ def test_the_lock_of_a_killed_process_is_removed(site: Site, parameters: str, tm
     assert "the lock was removed" in note
 
 
+@pytest.mark.long(part="servers")
 def test_a_process_killed_elsewhere_holds_the_lock_until_its_session_ends(
     site: Site, parameters: str, tmp_path: Path
 ) -> None:
@@ -137,6 +138,7 @@ def test_a_process_killed_elsewhere_holds_the_lock_until_its_session_ends(
     assert all("waiting up to 12 s for ZooKeeper to end the session" in note for note in notes)
 
 
+@pytest.mark.long(part="servers")
 def test_a_holder_elsewhere_that_outlasts_a_session_is_running(
     site: Site, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -232,6 +234,7 @@ def test_a_lost_session_is_renewed_unless_another_took_the_lock(zookeeper: str, 
                 lock.renew()
 
 
+@pytest.mark.long(part="servers")
 def test_the_lock_is_taken_once_the_ensemble_answers(tmp_path: Path) -> None:
     port = free_port()
     site = Site.parse(parameters_with(port), tmp_path / "site.yml")

@@ -15,7 +15,7 @@ from tests.support.lab.chapters import changed
 from tests.support.lab.inventory import Traces
 from tests.support.lab.workstation import Workstation, assert_idle
 
-pytestmark = [pytest.mark.long(part="readings"), pytest.mark.usefixtures("rolled_out")]
+pytestmark = pytest.mark.usefixtures("rolled_out")
 
 
 @pytest.fixture(scope="module")
@@ -47,6 +47,7 @@ def workstation(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Workstati
     return Workstation.adopting(lab, "node2", tmp_path_factory.mktemp("workstation"))
 
 
+@pytest.mark.long(part="readings")
 def test_plan_verify_and_apply_leave_everything_as_it_is(workstation: Workstation, lab: Lab, ask: Ask) -> None:
     traces = Traces.read(lab, ask)
     assert_idle(workstation.record("plan", "plan", "shop.yml"))
@@ -55,6 +56,7 @@ def test_plan_verify_and_apply_leave_everything_as_it_is(workstation: Workstatio
     assert Traces.read(lab, ask) == traces
 
 
+@pytest.mark.long(part="readings")
 def test_a_flag_changes_nothing_else(workstation: Workstation, lab: Lab, ask: Ask) -> None:
     traces = Traces.read(lab, ask)
     workstation.apply_line("marathon.flags.max_tasks_per_offer", 3, "4")
@@ -65,6 +67,7 @@ def test_a_flag_changes_nothing_else(workstation: Workstation, lab: Lab, ask: As
     assert (now.containers, now.tasks) == ({}, {})
 
 
+@pytest.mark.long(part="readings")
 def test_only_the_drills_are_left_to_switch_on(
     adoption: Adoption, workstation: Workstation, lab: Lab, ask: Ask
 ) -> None:

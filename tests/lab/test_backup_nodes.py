@@ -5,12 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pyrage
+import pytest
 
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.site import Site
 from tests.support.lab.chapters import Operate
+
+pytestmark = pytest.mark.long(part="backups")
 
 APP: App = {"id": "/backed-up", "cmd": "sleep 3600", "cpus": 0.01, "mem": 16, "env": {"TOKEN": "only-in-marathon"}}
 

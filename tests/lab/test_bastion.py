@@ -67,6 +67,7 @@ def test_nine_chapters_are_rolled_out_on_new_nodes(lab: Lab, ask: Ask, behind: P
         assert not rollout(behind, "--mode", "apply", "--yes").steps("changed")
 
 
+@pytest.mark.long(part="readings")
 def test_board_reads_all_its_sources(lab: Lab, ask: Ask, operate: Operate, behind: Path) -> None:
     with firewalled(lab, ask), ExitStack() as running:
         sources = sources_of(Site.load(behind), lambda source: None).values()
@@ -78,6 +79,7 @@ def test_board_reads_all_its_sources(lab: Lab, ask: Ask, operate: Operate, behin
         assert [(source.name, source.reading.error) for source in sources if source.reading.current is None] == []
 
 
+@pytest.mark.long(part="readings")
 def test_forward_command_leads_to_the_service(
     lab: Lab, ask: Ask, operate: Operate, behind: Path, tmp_path: Path
 ) -> None:
@@ -123,7 +125,8 @@ def test_refusals_of_the_real_sshd_are_told_apart(
         assert len(Ensemble.ask(site).unknown) == len(lab.nodes)
 
 
-@pytest.mark.parametrize("asked", [True, pytest.param(False, marks=pytest.mark.long(part="readings"))])
+@pytest.mark.long(part="readings")
+@pytest.mark.parametrize("asked", [True, False])
 def test_lock_survives_the_loss_of_the_host_that_carries_it(
     lab: Lab, ask: Ask, operate: Operate, site_file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, asked: bool
 ) -> None:

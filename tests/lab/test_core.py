@@ -182,6 +182,7 @@ def test_the_password_is_in_no_process_log_or_output(
 # Packages and services
 
 
+@pytest.mark.long(part="chapters")
 def test_packages_are_replaced_by_other_versions(lab: Lab, ask: Ask, make_site: MakeSite) -> None:
     """On the first node from the yum repository, on the second from a file."""
     yum, rpm = lab.nodes[:2]
@@ -236,6 +237,7 @@ def unit(command: str, *more: str) -> File:
     return File(UNIT, "\n".join(lines))
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.failing_start
 def test_services_that_end_at_once_have_not_started(lab: Lab, make_site: MakeSite) -> None:
     """Like mesos-slave with an unknown flag: `systemctl restart` succeeds, and the process ends within a second."""
@@ -263,6 +265,7 @@ def test_services_that_end_at_once_have_not_started(lab: Lab, make_site: MakeSit
         assert statuses(hosts.apply([stopped])) == dict.fromkeys(units, (OK,))
 
 
+@pytest.mark.long(part="chapters")
 def test_a_process_of_an_earlier_unit_is_restarted(lab: Lab, ask: Ask, make_site: MakeSite) -> None:
     """systemd restarts a process with the unit that it has read, so that the process may be younger than the file."""
     node = lab.nodes[0]
@@ -312,6 +315,7 @@ def test_a_script_continues_after_its_connection_broke(
         assert ask(node, f"cat {PLACE}/*.runs").split() == ["run"] * 3
 
 
+@pytest.mark.long(part="chapters")
 def test_an_interrupted_upload_is_resumed(lab: Lab, ask: Ask, make_site: MakeSite, tmp_path: Path) -> None:
     node, content = lab.nodes[0], os.urandom(32 << 20)
     (tmp_path / "image.tar").write_bytes(content)
@@ -348,6 +352,7 @@ def test_hosts_are_reached_through_a_gateway(lab: Lab, make_site: MakeSite) -> N
     assert clients == [address, address]
 
 
+@pytest.mark.long(part="chapters")
 def test_a_file_is_relayed_between_logins_and_no_key_remains(
     lab: Lab, ask: Ask, make_site: MakeSite, operator: dict[str, str], tmp_path: Path
 ) -> None:

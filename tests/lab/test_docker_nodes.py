@@ -62,6 +62,7 @@ def test_a_restart_needs_an_approval_and_containers_return(open_chapter: Open, l
         ask(node, f"docker rm -f bystander; touch -r /run/then {unit}")
 
 
+@pytest.mark.long(part="chapters")
 def test_a_rerun_restarts_no_further_docker_while_a_container_is_not_back(
     site: Site, lab: Lab, ask: Ask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -176,6 +177,7 @@ def test_a_container_is_created_started_and_replaced(
 # Archives
 
 
+@pytest.mark.long(part="chapters")
 def test_images_are_saved_from_an_engine(lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Port 9 of the loopback stands for an image registry that cannot be reached."""
     monkeypatch.setenv("DOCKER_HOST", lab.engine.address)

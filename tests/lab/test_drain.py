@@ -38,6 +38,7 @@ def busy_host(site: Site, marathon: Marathon) -> str:
     return max(site.names[task["host"]] for task in marathon.tasks())
 
 
+@pytest.mark.long(part="members")
 def test_no_app_lacks_a_task_while_a_slave_is_drained(operate: Operate, site: Site, marathon: Marathon) -> None:
     before, host, tasks = sizes(marathon), busy_host(site, marathon), marathon.tasks()
     planned = operate("drain_slaves", mode="plan", hosts=host)
@@ -86,9 +87,8 @@ def test_stopped_slave_is_not_drained_while_its_tasks_run(
         assert not masters.leader().draining()
 
 
-@pytest.mark.parametrize(
-    "then", ["return_slaves", pytest.param("drain_slaves", marks=pytest.mark.long(part="members"))]
-)
+@pytest.mark.long(part="members")
+@pytest.mark.parametrize("then", ["return_slaves", "drain_slaves"])
 def test_unhealthy_replacement_leaves_the_task_serving(
     operate: Operate, site: Site, marathon: Marathon, lab: Lab, ask: Ask, then: str
 ) -> None:

@@ -18,7 +18,7 @@ from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Open, as_one_rollout, is_settled
 
-pytestmark = pytest.mark.usefixtures("rolled_out")
+pytestmark = [pytest.mark.long(part="chapters"), pytest.mark.usefixtures("rolled_out")]
 
 DAEMONS = (MesosMasters, MesosSlaves, MarathonChapter, DockerHosts)
 PIDS = "systemctl show -p MainPID mesos-master marathon docker"

@@ -15,7 +15,8 @@ from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Operate, is_settled
 
 TRACES = "ps -e -o stat=,comm= | grep ^T; ls /run | grep runbook-drill; iptables -S | grep -E 'PUT -. .*DROP'; :"
-SLOW = [
+DRILLS = [
+    ("marathon-leader", "", {"Marathon"}),
     ("zookeeper-leader", "", {"ZooKeeper"}),
     ("master-leader", "", {"Mesos master"}),
     ("quorum", "", {"ZooKeeper", "Mesos master"}),
@@ -33,13 +34,8 @@ def leaves_no_trace(lab: Lab, ask: Ask, site: Site, operate: Operate) -> Iterato
     wait_for(lambda: is_settled(site))
 
 
-@pytest.mark.parametrize(
-    ("drill", "host", "affected"),
-    [
-        ("marathon-leader", "", {"Marathon"}),
-        *(pytest.param(*case, marks=pytest.mark.long(part="members")) for case in SLOW),
-    ],
-)
+@pytest.mark.long(part="members")
+@pytest.mark.parametrize(("drill", "host", "affected"), DRILLS)
 def test_cluster_takes_over_and_recovers(operate: Operate, drill: str, host: str, affected: set[str]) -> None:
     planned = operate("failover_drill", mode="plan", drill=drill, host=host)
     assert not planned.steps()
@@ -61,6 +57,7 @@ def test_yes_approves_a_drill_only_on_a_lab(operate: Operate, monkeypatch: pytes
         operate("failover_drill", drill="quorum")
 
 
+@pytest.mark.long(part="members")
 def test_interrupted_drill_ends_its_fault(operate: Operate, monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
@@ -70,6 +67,7 @@ def test_interrupted_drill_ends_its_fault(operate: Operate, monkeypatch: pytest.
         operate("failover_drill", drill="slave", host="node3")
 
 
+@pytest.mark.long(part="members")
 def test_host_ends_a_fault_without_this_machine(site: Site, lab: Lab, ask: Ask) -> None:
     with Hosts.of(site, mode="apply") as hosts:
         assert hosts.only("node3").apply([faults.frozen(site, ["mesos_slave"]).begun("abandoned", 4)]).changed

@@ -92,6 +92,7 @@ def test_up_changes_nothing_that_is_right(lab: Lab, directory: LabDirectory) -> 
     assert [path.stat().st_mtime_ns for path in files] == written
 
 
+@pytest.mark.long(part="chapters")
 def test_up_restarts_nodes_that_are_stopped_killed_or_silent(
     lab: Lab, ask: Ask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -108,6 +109,7 @@ def test_up_restarts_nodes_that_are_stopped_killed_or_silent(
     assert ask(stopped, "cat /root/kept; rm /root/kept") == "kept"
 
 
+@pytest.mark.long(part="chapters")
 def test_up_creates_nodes_that_are_missing_or_incomplete(lab: Lab, directory: LabDirectory) -> None:
     missing, incomplete, _ = lab.nodes
     client = lab.engine.client
@@ -122,6 +124,7 @@ def test_up_creates_nodes_that_are_missing_or_incomplete(lab: Lab, directory: La
                 assert run(ssh, "hostname") == (0, node.name)
 
 
+@pytest.mark.long(part="chapters")
 def test_up_repairs_a_killed_engine_while_the_nodes_run(lab: Lab, directory: LabDirectory) -> None:
     if not lab.engine.ours:
         pytest.skip("the engine belongs to this machine")
@@ -312,6 +315,7 @@ def test_the_profile_does_not_change_the_node_s_own_services(lab: Lab, ask: Ask)
     assert "/opt/centos7" not in ask(node, "systemctl show-environment; tr '\\0' '\\n' </proc/1/environ")
 
 
+@pytest.mark.long(part="chapters")
 def test_up_recreates_nodes_with_another_profile_or_shell(lab: Lab, ask: Ask, tmp_path: Path) -> None:
     shell = tmp_path / "bash"
     shutil.copy("/bin/bash", shell)
@@ -338,6 +342,7 @@ def test_up_recreates_nodes_with_another_profile_or_shell(lab: Lab, ask: Ask, tm
 # Packages
 
 
+@pytest.mark.long(part="chapters")
 def test_yum_and_rpm_install_upgrade_and_remove_a_service(clean_node: Node, ask: Ask) -> None:
     node = clean_node
     assert "runbook-rehearsal.noarch" in ask(node, "yum list --showduplicates runbook-rehearsal")
@@ -365,6 +370,7 @@ def test_nodes_cannot_write_to_the_repository(lab: Lab) -> None:
     assert "Read-only file system" in lab.exec(lab.nodes[0], "touch /opt/lab-repo/current/x").stderr
 
 
+@pytest.mark.long(part="chapters")
 def test_given_packages_replace_those_of_the_lab(
     lab: Lab, ask: Ask, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -381,6 +387,7 @@ def test_given_packages_replace_those_of_the_lab(
         assert ask(node, versions).split() == ["1.0-1", "1.1-1"]
 
 
+@pytest.mark.long(part="chapters")
 def test_a_failed_package_build_reports_the_output_of_rpmbuild(
     lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -398,6 +405,7 @@ def test_a_failed_package_build_reports_the_output_of_rpmbuild(
 # ZooKeeper, as the document found it
 
 
+@pytest.mark.long(part="chapters")
 def test_zookeeper_is_installed_but_not_configured(clean_node: Node, ask: Ask) -> None:
     assert ask(clean_node, "ls -A /var/lib/zookeeper /usr/hdp/2.4.0.0-169/zookeeper/logs | grep -v ':$'; true") == ""
     assert ask(clean_node, "grep -E '^[^#]' /etc/zookeeper/conf/zoo.cfg").split() == [
@@ -410,6 +418,7 @@ def test_zookeeper_is_installed_but_not_configured(clean_node: Node, ask: Ask) -
     assert ask(clean_node, "ss -Hltn 'sport = 2181 or sport = 8080'") == ""
 
 
+@pytest.mark.long(part="chapters")
 def test_zkserver_start_trusts_the_pid_file(clean_node: Node, ask: Ask) -> None:
     """As in 3.4.6, `start` exits with 0 although ZooKeeper does not run. Chapter 1.3 diagnoses it."""
     ask(clean_node, "printf 1 >/var/lib/zookeeper/zookeeper_server.pid")
@@ -417,6 +426,7 @@ def test_zkserver_start_trusts_the_pid_file(clean_node: Node, ask: Ask) -> None:
     assert ask(clean_node, "ss -Hltn 'sport = 2181'; rm /var/lib/zookeeper/zookeeper_server.pid") == ""
 
 
+@pytest.mark.long(part="chapters")
 def test_zkserver_starts_queries_and_stops_zookeeper(clean_node: Node, lab: Lab, ask: Ask) -> None:
     node = clean_node
     idle = lab.exec(node, f"{ZK} status")
@@ -472,6 +482,7 @@ def fetch(node: Node, port: int, path: str = "/") -> tuple[int, str]:
         return 0, ""
 
 
+@pytest.mark.long(part="chapters")
 def test_the_document_s_netcat_loop_answers_repeatedly(lab: Lab, ask: Ask) -> None:
     node = lab.nodes[0]
     loop = 'while true; do ( echo "HTTP/1.0 200 Ok"; echo; echo "Hello World" ) | nc -l $PORT; done'
@@ -483,6 +494,7 @@ def test_the_document_s_netcat_loop_answers_repeatedly(lab: Lab, ask: Ask) -> No
         ask(node, f"kill -- -{pid}")
 
 
+@pytest.mark.long(part="chapters")
 def test_docker_is_a_service_and_its_version_readable_for_mesos(docker_node: Node, ask: Ask) -> None:
     for command in ("docker --version", "docker -v", "docker -H unix:///var/run/docker.sock --version"):
         assert re.fullmatch(r"Docker version \d+\.\d+\.\d+, build \w+", ask(docker_node, command))
@@ -491,6 +503,7 @@ def test_docker_is_a_service_and_its_version_readable_for_mesos(docker_node: Nod
     assert ask(docker_node, "findmnt -n -o TARGET -T /var/lib/docker") == "/var/lib/docker", "it must be a volume"
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.usefixtures("remove_containers")
 def test_a_container_returns_after_a_restart_of_docker(docker_node: Node, ask: Ask) -> None:
     serve = r'while true; do printf "HTTP/1.0 200 OK\r\n\r\nhello\n" | nc -l -p 80 >/dev/null; done'
@@ -506,6 +519,7 @@ def test_a_container_returns_after_a_restart_of_docker(docker_node: Node, ask: A
     assert ask(docker_node, "docker inspect -f '{{.State.StartedAt}}' web") > started
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.parametrize("command", ["pull", "-H unix:///var/run/docker.sock pull", "run --rm", "create"])
 def test_a_missing_image_of_the_lab_is_not_sought_on_docker_hub(
     docker_node: Node, lab: Lab, ask: Ask, command: str
@@ -516,6 +530,7 @@ def test_a_missing_image_of_the_lab_is_not_sought_on_docker_hub(
     assert "registry-1.docker.io" not in output.stderr + ask(docker_node, "journalctl -u docker")
 
 
+@pytest.mark.long(part="chapters")
 def test_all_images_share_the_layer_of_the_userland(docker_node: Node, ask: Ask) -> None:
     layers = [
         json.loads(ask(docker_node, f"docker inspect -f '{{{{json .RootFS.Layers}}}}' {tag}"))
@@ -524,6 +539,7 @@ def test_all_images_share_the_layer_of_the_userland(docker_node: Node, ask: Ask)
     assert {image[0] for image in layers} == set(layers[0])
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.usefixtures("remove_containers")
 def test_mariadb_reads_the_variables_of_the_mysql_image(docker_node: Node, lab: Lab, ask: Ask) -> None:
     root, user = r"""ro\ot'pw"`x""", "te$t %;"
@@ -556,6 +572,7 @@ def test_mariadb_reads_the_variables_of_the_mysql_image(docker_node: Node, lab: 
     assert sql("test", user, "SELECT text FROM Bucket_List.wish").stdout.split() == ["sleep"]
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.usefixtures("remove_containers")
 def test_mariadb_repeats_an_interrupted_setup_and_needs_a_password(docker_node: Node, lab: Lab, ask: Ask) -> None:
     refused = lab.exec(docker_node, "docker run --rm lab/mariadb:10.11")
@@ -572,6 +589,7 @@ def test_mariadb_repeats_an_interrupted_setup_and_needs_a_password(docker_node: 
     assert lab.exec(docker_node, f"test -e {data}/.being-set-up").status == 1
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.usefixtures("remove_containers")
 def test_the_registry_and_its_web_ui_work_like_the_originals(docker_node: Node, ask: Ask) -> None:
     ask(

@@ -76,6 +76,7 @@ def test_an_app_from_a_file_is_deleted_only_with_an_approval(open_chapter: Open,
             marathon.app("shop/other")
 
 
+@pytest.mark.long(part="chapters")
 def test_the_tasks_of_a_dead_node_are_listed_with_their_replacements(
     open_chapter: Open, site: Site, lab: Lab, ask: Ask
 ) -> None:

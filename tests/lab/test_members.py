@@ -25,6 +25,8 @@ from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import Operate, changed, is_settled, sampled
 
+pytestmark = pytest.mark.long(part="members")
+
 ALL = ["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker"]
 Variant = Callable[..., Path]
 
@@ -123,7 +125,6 @@ def test_master_leaves_and_returns(operate: Operate, site: Site, lab: Lab, ask: 
     assert (ensemble.complete().holds, ensemble.leader, task_ids(site)) == (True, leader, tasks)
 
 
-@pytest.mark.long(part="members")
 def test_three_hosts_become_five_and_three_again(
     operate: Operate, variant: Variant, site: Site, larger: Lab, ask: Ask
 ) -> None:
@@ -149,7 +150,6 @@ def test_three_hosts_become_five_and_three_again(
         assert ask(node, "ss -Hltn | grep -E ':(2181|8150|5051|8080) '; :") == ""
 
 
-@pytest.mark.long(part="members")
 @pytest.mark.timeout(3600)  # each of the two lost hosts costs ten more minutes if its master led
 def test_lost_host_is_replaced(operate: Operate, variant: Variant, site: Site, larger: Lab, ask: Ask) -> None:
     replaced = variant(node3=None, node4={"roles": ALL})
@@ -163,7 +163,6 @@ def test_lost_host_is_replaced(operate: Operate, variant: Variant, site: Site, l
     larger.reset(larger.nodes[3])
 
 
-@pytest.mark.long(part="members")
 def test_leaders_are_replaced_while_they_run(operate: Operate, variant: Variant, site: Site) -> None:
     leaders = {"zookeeper": Ensemble.ask(site).leaders[0].host, "mesos_master": MasterEnsemble.ask(site).leader}
     hosts: dict[str, dict[str, Any]] = {"node5": {"roles": list(leaders), "myid": 5}}
@@ -180,7 +179,6 @@ def test_leaders_are_replaced_while_they_run(operate: Operate, variant: Variant,
     assert task_ids(site) == tasks
 
 
-@pytest.mark.long(part="members")
 def test_reconfig_restarts_no_member(operate: Operate, variant: Variant, site: Site, larger: Lab, ask: Ask) -> None:
     five = variant(node4={"roles": ["zookeeper"]}, node5={"roles": ["zookeeper"]})
     for node in larger.nodes:

@@ -59,6 +59,7 @@ def test_log_lines_reach_their_file_after_a_rotation(lab: Lab, ask: Ask) -> None
     assert ask(node, "grep -ls 'after the rotation' /var/log/messages /var/log/syslog || true") == ""
 
 
+@pytest.mark.long(part="chapters")
 def test_a_dead_leader_is_replaced_and_restarted(open_chapter: Open, site: Site, lab: Lab, ask: Ask) -> None:
     leader = str(MasterEnsemble.ask(site).leader)
     ask(lab.node(leader), "systemctl kill -s KILL mesos-master; systemctl stop mesos-master")
@@ -79,6 +80,7 @@ def test_a_dead_leader_is_replaced_and_restarted(open_chapter: Open, site: Site,
     wait_for(lambda: is_settled(site))
 
 
+@pytest.mark.long(part="chapters")
 def test_a_stray_file_is_named_before_a_master_ends_on_it(open_chapter: Open, lab: Lab, ask: Ask) -> None:
     node, directory = lab.nodes[1], "/etc/mesos-master"
     pid = ask(node, f"{PID} mesos-master")
@@ -91,6 +93,7 @@ def test_a_stray_file_is_named_before_a_master_ends_on_it(open_chapter: Open, la
     assert ask(node, f"{PID} mesos-master") == pid
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.failing_start
 def test_a_master_that_does_not_start_stops_the_rollout_with_its_log(
     open_chapter: Open, lab: Lab, ask: Ask, site: Site, site_file: Path, tmp_path: Path
@@ -155,6 +158,7 @@ def test_a_restarted_slave_keeps_its_tasks(
     assert ask(node, f"pgrep -xf '{LONG.removeprefix('exec ')}'") == process
 
 
+@pytest.mark.long(part="chapters")
 def test_a_setting_that_costs_tasks_needs_an_approval(
     open_chapter: Open,
     ask: Ask,

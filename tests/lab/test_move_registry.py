@@ -20,6 +20,8 @@ from tests.support.lab.asking import Ask
 from tests.support.lab.chapters import Operate, changed
 from tests.support.samples.certificates import Authority, write
 
+pytestmark = pytest.mark.long(part="members")
+
 
 def test_registry_moves_and_returns(operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path) -> None:
     """An app is pinned to an image without a tag, and a tag moves on before the registry returns.
@@ -66,7 +68,6 @@ def test_registry_moves_and_returns(operate: Operate, site: Site, lab: Lab, ask:
         ask(node, f"rm -r /etc/docker/certs.d/{moved.registry_address}")
 
 
-@pytest.mark.long(part="members")
 def test_registry_moves_with_its_images_and_clients(
     operate: Operate, site: Site, lab: Lab, ask: Ask, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -57,6 +57,7 @@ def test_only_root_reads_the_passwords_and_the_server_owns_its_data(site: Site, 
     assert ask(node, f"stat -c %U {site.mysql.volume}") != "root"
 
 
+@pytest.mark.long(part="chapters")
 def test_a_wrong_password_is_named(open_chapter: Open, site_file: Path, tmp_path: Path) -> None:
     wrong = tmp_path / "wrong"
     wrong.write_text("heron-under-ice\n")
@@ -71,6 +72,7 @@ def test_a_wrong_password_is_named(open_chapter: Open, site_file: Path, tmp_path
     assert [finding.cause for finding in chapter.diagnose()] == ["the server refuses the passwords of the parameters"]
 
 
+@pytest.mark.long(part="chapters")
 def test_a_container_that_ends_at_once_is_explained_by_its_log(
     open_chapter: Open, lab: Lab, site_file: Path, tmp_path: Path, ask: Ask
 ) -> None:

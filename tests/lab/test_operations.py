@@ -55,6 +55,7 @@ def test_healthy_cluster_lacks_only_a_start_of_zookeeper_at_boot(open_chapter: O
     assert list(causes(open_chapter)) == ["a reboot would leave the daemon down"]
 
 
+@pytest.mark.long(part="chapters")
 def test_stopped_slave_and_full_disk_are_drift(open_chapter: Open, without_slave: Node, site: Site) -> None:
     wait_for(lambda: not Registrations.ask(site).registered([without_slave.name]).holds)
     found = causes(open_chapter, disk_percent=0)
@@ -66,6 +67,7 @@ def test_stopped_slave_and_full_disk_are_drift(open_chapter: Open, without_slave
         check.finish()
 
 
+@pytest.mark.long(part="chapters")
 def test_bundle_is_complete_without_one_host(open_chapter: Open, without_ssh: Node, site: Site) -> None:
     diagnostics = open_chapter(CollectDiagnostics, "plan", hours=0.2, source_mb=0.5)
     diagnostics.collect()

@@ -14,6 +14,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 from tests.support.lab.chapters import Operate, changed
 
+pytestmark = pytest.mark.long(part="chapters")
+
 APPS = ("/store/db", "/store/api", "/store/web")
 
 

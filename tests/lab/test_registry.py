@@ -94,6 +94,7 @@ def test_only_the_first_apply_claims_a_push(rolled_out: Rollouts) -> None:
 # Trust
 
 
+@pytest.mark.long(part="chapters")
 def test_a_host_without_trust_is_named_and_needs_no_restart(
     open_chapter: Open, lab: Lab, ask: Ask, address: str
 ) -> None:
@@ -124,6 +125,7 @@ def test_a_host_without_trust_is_named_and_needs_no_restart(
         reload(ask, node, {KEY: [address]})
 
 
+@pytest.mark.long(part="chapters")
 def test_a_flag_of_the_unit_is_extended_after_an_approval(
     open_chapter: Open, lab: Lab, ask: Ask, address: str, site: Site
 ) -> None:
@@ -157,6 +159,7 @@ def test_a_flag_of_the_unit_is_extended_after_an_approval(
     wait_for(lambda: is_settled(site))
 
 
+@pytest.mark.long(part="chapters")
 def test_a_docker_that_does_not_start_is_explained_with_its_earlier_settings(
     open_chapter: Open, lab: Lab, ask: Ask, address: str, site: Site
 ) -> None:
@@ -174,6 +177,7 @@ def test_a_docker_that_does_not_start_is_explained_with_its_earlier_settings(
         wait_for(lambda: is_settled(site))
 
 
+@pytest.mark.long(part="chapters")
 def test_tls_with_a_user_is_set_up_and_removed(
     open_chapter: Open,
     lab: Lab,
@@ -267,6 +271,7 @@ def test_garbage_is_collected_after_an_approval(open_chapter: Open, lab: Lab, as
     assert chapter.round_trip(again=True).holds, "the registry must accept pushes again"
 
 
+@pytest.mark.long(part="chapters")
 def test_a_stopped_registry_is_named_and_started(open_chapter: Open, lab: Lab, ask: Ask) -> None:
     ask(lab.nodes[0], "docker stop registry")
     chapter = open_chapter(RegistryChapter, "verify")

@@ -40,6 +40,7 @@ def test_the_web_ui_lists_the_registry(node: Node) -> None:
         assert ">lab/userland</a>" in answer.read().decode()
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.parametrize(
     ("fault", "repair", "cause"),
     [
@@ -69,6 +70,7 @@ def test_the_cause_of_a_fault_is_found(
     wait_for(lambda: causes(open_chapter) == [])
 
 
+@pytest.mark.long(part="chapters")
 def test_a_web_ui_of_another_registry_is_replaced_after_an_approval(open_chapter: Open, ask: Ask, node: Node) -> None:
     run_by_hand(ask, node, f"--name {WEB} -e REGISTRY_URL=http://{node.address}:8312/v2")
     container = f"docker ps -q --filter name={WEB}"
@@ -84,6 +86,7 @@ def test_a_web_ui_of_another_registry_is_replaced_after_an_approval(open_chapter
     assert chapter.lists().holds
 
 
+@pytest.mark.long(part="chapters")
 def test_a_web_ui_without_a_name_is_taken_over(open_chapter: Open, ask: Ask, node: Node, site: Site) -> None:
     registry = site.registry_address
     variables = f"-e REGISTRY_URL=http://{registry}/v2 -e REGISTRY_NAME={registry} -e REGISTRY_READONLY=true"

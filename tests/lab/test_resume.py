@@ -25,12 +25,13 @@ from tests.support.lab.asking import Ask, wait_for
 from tests.support.lab.chapters import changed
 from tests.support.paths import CHECKOUT
 
+pytestmark = pytest.mark.long(part="sweep")
+
 PROGRAM = "import signal; signal.signal(signal.SIGINT, signal.SIG_DFL); from runbook.cli import main; main()"
 """The command, which reacts to Ctrl-C even if the tests run in the background."""
 VICTIMS = ("rollout", "kernel", "rollout and kernel")
-SHORT = [(110, "rollout and kernel")]
+SWEEP = [(110, "rollout and kernel"), *zip(range(2, 270, 14), itertools.cycle(VICTIMS))]
 """The line of the journal at which a process is killed, and which one: chapters 1 to 3 write over 300 lines."""
-SWEEP = list(zip(range(2, 270, 14), itertools.cycle(VICTIMS)))
 STAGED = "find / -xdev -name '.runbook.*' 2>/dev/null || true"
 """Prints the staging directories on a node (`runbook/steps/files.py`)."""
 CUT = ("iptables -I INPUT ! -i lo -j DROP", "iptables -D INPUT ! -i lo -j DROP")
@@ -132,9 +133,7 @@ def check_end(command: Command, lab: Lab, ask: Ask, chapters: str) -> None:
     command.run(str(command.site_file), "--chapters", chapters, "--mode", "verify")
 
 
-@pytest.mark.parametrize(
-    ("line", "victim"), [*SHORT, *(pytest.param(*case, marks=pytest.mark.long(part="sweep")) for case in SWEEP)]
-)
+@pytest.mark.parametrize(("line", "victim"), SWEEP)
 def test_killed_rollout_ends_like_an_undisturbed_one(
     command: Command, lab: Lab, ask: Ask, line: int, victim: str
 ) -> None:
@@ -153,7 +152,7 @@ def test_killed_rollout_ends_like_an_undisturbed_one(
     check_end(command, lab, ask, "1-3")
 
 
-@pytest.mark.parametrize("fault", ["frozen", pytest.param("cut off", marks=pytest.mark.long(part="sweep"))])
+@pytest.mark.parametrize("fault", ["frozen", "cut off"])
 def test_node_that_is_silent_for_a_while_is_changed_in_the_end(
     command: Command, lab: Lab, ask: Ask, fault: str
 ) -> None:
@@ -179,7 +178,6 @@ def test_node_that_is_silent_for_a_while_is_changed_in_the_end(
     check_end(command, lab, ask, "1")
 
 
-@pytest.mark.long(part="sweep")
 @pytest.mark.parametrize("names", ["SIGINT", "SIGINT SIGINT", "SIGTERM"])
 def test_signal_during_a_rolling_restart_closes_the_record(command: Command, lab: Lab, ask: Ask, names: str) -> None:
     with command.applying("1") as process:
@@ -193,7 +191,6 @@ def test_signal_during_a_rolling_restart_closes_the_record(command: Command, lab
     check_end(command, lab, ask, "1")
 
 
-@pytest.mark.long(part="sweep")
 def test_rebooted_node_gets_its_zookeeper_again(command: Command, lab: Lab, ask: Ask) -> None:
     with command.applying("1-3") as process:
         wait_for(lambda: any(entry.get("chapter") == "2" for entry in command.entries()))
@@ -207,7 +204,6 @@ def test_rebooted_node_gets_its_zookeeper_again(command: Command, lab: Lab, ask:
     check_end(command, lab, ask, "1-3")
 
 
-@pytest.mark.long(part="sweep")
 def test_full_disk_on_a_node_leaves_its_file_as_it_was(command: Command, lab: Lab, ask: Ask) -> None:
     node, conf = lab.nodes[-1], "/etc/zookeeper/conf"
     before = ask(node, f"cat {conf}/zoo.cfg")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner, Result
 
 from rehearsal import Lab
@@ -12,6 +13,8 @@ from runbook.site import Site
 from tests.support.lab.asking import Ask
 from tests.support.lab.chapters import Journal, Operate
 from tests.support.paths import CHECKOUT
+
+pytestmark = pytest.mark.long(part="chapters")
 
 UNIT = "/usr/lib/systemd/system/docker.service"
 PID = "systemctl show -p MainPID docker"

@@ -22,6 +22,8 @@ from runbook.store import Backup, Recipients, Store
 from tests.support.lab.asking import Ask
 from tests.support.lab.chapters import Operate
 
+pytestmark = pytest.mark.long(part="chapters")
+
 RPMS = Path(__file__).parents[1] / "payloads" / "rpm"
 SAMPLE, TOP = "runbook-sample", "/opt/runbook-sample"
 REMOVE = f"""

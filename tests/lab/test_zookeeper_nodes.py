@@ -112,6 +112,7 @@ def test_a_rollout_does_not_shrink_the_ensemble(open_chapter: Open, site: Site, 
     assert "runbook operate change_members" in end["reason"], "a rollout prints this reason"
 
 
+@pytest.mark.long(part="chapters")
 def test_verify_writes_znodes_only_in_active_checks(open_chapter: Open, site: Site) -> None:
     def changes() -> list[tuple[int, int]]:
         with client(site) as zookeeper:
@@ -125,6 +126,7 @@ def test_verify_writes_znodes_only_in_active_checks(open_chapter: Open, site: Si
     assert changes() != before
 
 
+@pytest.mark.long(part="chapters")
 def test_an_acl_that_prevents_checks_is_named(open_chapter: Open, site: Site) -> None:
     with client(site) as owner:
         owner.add_auth("digest", "admin:secret")
@@ -164,6 +166,7 @@ def test_a_stopped_member_is_not_started_alone_beside_the_others(
         open_chapter(ZooKeeper, "apply", file, yes=True)
 
 
+@pytest.mark.long(part="chapters")
 def test_all_faults_of_a_stopped_member_are_found_at_once(
     open_chapter: Open, lab: Lab, stopped: Node, ask: Ask
 ) -> None:
@@ -194,6 +197,7 @@ def test_all_faults_of_a_stopped_member_are_found_at_once(
         assert re.search(pattern, evidence[cause]), evidence[cause]
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.failing_start
 def test_a_failed_start_is_explained(open_chapter: Open, stopped: Node, ask: Ask) -> None:
     ask(stopped, f"rm {DATA}/myid")
@@ -201,6 +205,7 @@ def test_a_failed_start_is_explained(open_chapter: Open, stopped: Node, ask: Ask
         open_chapter(ZooKeeper, "apply").start()
 
 
+@pytest.mark.long(part="chapters")
 def test_the_hint_for_damaged_data_restores_them(open_chapter: Open, stopped: Node, ask: Ask, site: Site) -> None:
     with client(site) as zookeeper:
         zookeeper.ensure_path("/damaged")

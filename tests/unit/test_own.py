@@ -51,6 +51,7 @@ def begin(kind: str, name: str, home: Path) -> Path:
     return module
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_guides_work(fleet: Fleet) -> None:
     guide, home = DOCS / "how-to/add-a-chapter.md", fleet["node1"].home
@@ -112,6 +113,7 @@ def test_a_notebook_changes_a_host_over_ssh_and_leaves_an_intact_record(fleet: F
     assert "intact" in run(f"record verify {record}").output
 
 
+@pytest.mark.long(part="variants")
 @needs_root
 def test_new_operation_applies(fleet: Fleet) -> None:
     begin("operation", "leave_note", fleet["node1"].home)

@@ -37,6 +37,7 @@ def names(docker: Path) -> list[str]:
     return result.stdout.split()
 
 
+@pytest.mark.long(part="variants")
 def test_a_docker_task_is_pulled_run_recovered_and_killed(mesos: Mesos, docker: Path) -> None:
     master = mesos.master()
     slave = docker_slave(mesos, docker)
@@ -102,6 +103,7 @@ def test_containers_are_shown_as_recorded(mesos: Mesos, docker: Path) -> None:
             framework.status(name, "TASK_KILLED")
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(
     ("image", "containerizers", "message"),
     [
@@ -127,6 +129,7 @@ def test_a_docker_task_that_cannot_start_fails(
         assert "None of the enabled containerizers (mesos) could create a container" in slave.text()
 
 
+@pytest.mark.long(part="variants")
 def test_a_container_that_ends_reports_its_status(mesos: Mesos, docker: Path) -> None:
     master = mesos.master()
     docker_slave(mesos, docker)
@@ -139,6 +142,7 @@ def test_a_container_that_ends_reports_its_status(mesos: Mesos, docker: Path) ->
     assert message == "Docker container run error: Container exited on error: exited with status 137"
 
 
+@pytest.mark.long(part="variants")
 def test_a_new_slave_leaves_the_containers_of_the_old_one(mesos: Mesos, docker: Path) -> None:
     """It lists only containers whose name has its own id (`recover` in src/slave/containerizer/docker.cpp)."""
     master = mesos.master()
@@ -155,12 +159,14 @@ def test_a_new_slave_leaves_the_containers_of_the_old_one(mesos: Mesos, docker: 
     assert len(names(docker)) == 1
 
 
+@pytest.mark.long(part="variants")
 def test_a_slave_ends_without_a_docker_command(mesos: Mesos) -> None:
     slave = docker_slave(mesos, mesos.directory / "missing")
     assert slave.ends() == 1
     assert "Failed to create a containerizer: Could not create DockerContainerizer" in slave.text()
 
 
+@pytest.mark.long(part="variants")
 def test_a_slave_that_was_registered_ends_without_a_running_docker_daemon(mesos: Mesos) -> None:
     program = mesos.directory / "docker"
     program.write_text(

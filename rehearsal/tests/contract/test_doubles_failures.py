@@ -40,6 +40,7 @@ def await_removal(master: Daemon) -> None:
 # Slaves
 
 
+@pytest.mark.long(part="variants")
 def test_a_silent_slave_is_removed_and_cannot_register_again(mesos: Mesos) -> None:
     master = mesos.master(*PINGS)
     slave = mesos.slave()
@@ -68,6 +69,7 @@ def test_a_silent_slave_is_removed_and_cannot_register_again(mesos: Mesos) -> No
     assert registered["id"] != status["agent_id"]["value"]
 
 
+@pytest.mark.long(part="variants")
 def test_tasks_survive_a_restart_of_their_slave(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
@@ -88,6 +90,7 @@ def test_tasks_survive_a_restart_of_their_slave(mesos: Mesos) -> None:
     assert f"Re-registered with master master@127.0.0.1:{master.port}" in slave.text()
 
 
+@pytest.mark.long(part="variants")
 def test_tasks_without_checkpoints_end_with_their_slave(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
@@ -99,6 +102,7 @@ def test_tasks_without_checkpoints_end_with_their_slave(mesos: Mesos) -> None:
     eventually(lambda: not mesos.executors(), "the executors end")
 
 
+@pytest.mark.long(part="variants")
 def test_a_slave_that_is_away_during_a_failover_is_awaited(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
@@ -113,6 +117,7 @@ def test_a_slave_that_is_away_during_a_failover_is_awaited(mesos: Mesos) -> None
     assert [known["id"] for known in mesos.registered(1)] == [registered["id"]]
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(
     ("flag", "message"),
     [
@@ -126,6 +131,7 @@ def test_a_master_refuses_timeouts_that_are_too_short(mesos: Mesos, flag: str, m
     assert message in master.text()
 
 
+@pytest.mark.long(part="variants")
 def test_sigusr1_unregisters_a_slave(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
@@ -152,6 +158,7 @@ def _replace(slave: Daemon, old: str, new: str) -> None:
     slave.flags = [flag.replace(old, new) for flag in slave.flags]
 
 
+@pytest.mark.long(part="variants")
 def test_a_slave_with_changed_settings_does_not_start(mesos: Mesos) -> None:
     mesos.master()
     slave = mesos.slave()
@@ -192,6 +199,7 @@ def test_the_message_about_changed_settings_is_the_recorded_one(mesos: Mesos) ->
     assert output[output.index("Failed to perform recovery") :] == expected
 
 
+@pytest.mark.long(part="variants")
 def test_tasks_of_a_slave_survive_the_reset_that_replaces_its_id(mesos: Mesos) -> None:
     master = mesos.master()
     slave = mesos.slave()
@@ -228,6 +236,7 @@ def test_a_slave_without_systemd_ends_as_recorded(mesos: Mesos, monkeypatch: pyt
 # Masters
 
 
+@pytest.mark.long(part="variants")
 def test_after_a_failover_slaves_and_tasks_are_known_again(mesos: Mesos) -> None:
     for _ in range(3):
         mesos.master(quorum=2)
@@ -258,6 +267,7 @@ def test_after_a_failover_slaves_and_tasks_are_known_again(mesos: Mesos) -> None
         framework.status("sleeper", "TASK_KILLED")
 
 
+@pytest.mark.long(part="variants")
 def test_a_framework_that_does_not_return_is_removed(mesos: Mesos) -> None:
     master = mesos.master()
     mesos.slave()
@@ -271,6 +281,7 @@ def test_a_framework_that_does_not_return_is_removed(mesos: Mesos) -> None:
     eventually(lambda: not mesos.executors(), "its tasks are killed")
 
 
+@pytest.mark.long(part="variants")
 def test_a_lone_master_of_three_is_elected_and_aborts(mesos: Mesos) -> None:
     master = mesos.master("--registry_fetch_timeout=2secs", quorum=2).answers()
     state = eventually(lambda: (s := master.get("/state")).get("elected_time") and s, "the lone master is elected")
@@ -281,6 +292,7 @@ def test_a_lone_master_of_three_is_elected_and_aborts(mesos: Mesos) -> None:
     assert "Recovery failed: Failed to recover registrar: Failed to perform fetch within 2secs" in master.text()
 
 
+@pytest.mark.long(part="variants")
 def test_all_masters_initialise_the_log_and_a_quorum_recovers_it(mesos: Mesos) -> None:
     first, second = mesos.master(quorum=2), mesos.master(quorum=2)
     eventually(lambda: "Recovering registrar" in first.text() + second.text(), "one of two masters is elected")
@@ -295,6 +307,7 @@ def test_all_masters_initialise_the_log_and_a_quorum_recovers_it(mesos: Mesos) -
     eventually(lambda: mesos.leader(), "two of three masters recover the log")
 
 
+@pytest.mark.long(part="variants")
 def test_a_leader_without_a_quorum_aborts_at_the_next_write(mesos: Mesos) -> None:
     for _ in range(3):
         mesos.master("--registry_store_timeout=1secs", quorum=2)
@@ -309,6 +322,7 @@ def test_a_leader_without_a_quorum_aborts_at_the_next_write(mesos: Mesos) -> Non
     assert re.search(r"^F.*Failed to admit slave .* at slave\(1\)@127\.0\.0\.1:", leader.text(), re.MULTILINE)
 
 
+@pytest.mark.long(part="variants")
 def test_without_zookeeper_the_leader_ends_and_standbys_stay(mesos: Mesos) -> None:
     with relay(mesos.zookeeper) as (address, cut):
         mesos.zookeeper = address
@@ -323,6 +337,7 @@ def test_without_zookeeper_the_leader_ends_and_standbys_stay(mesos: Mesos) -> No
         assert {m.process and m.process.poll() for m in mesos.masters if m is not leader} == {None}
 
 
+@pytest.mark.long(part="variants")
 def test_a_daemon_ends_if_its_port_is_taken(mesos: Mesos) -> None:
     master = mesos.master().answers()
     slave = mesos.slave()

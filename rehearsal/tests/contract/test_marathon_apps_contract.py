@@ -13,6 +13,8 @@ import requests
 from rehearsal_support.daemons import eventually
 from rehearsal_support.marathons import SERVE, SLEEP, Instance, address, assert_deployed, assert_is, fresh
 
+pytestmark = pytest.mark.long(part="variants")
+
 Json = dict[str, Any]
 NO_COMMAND = "AppDefinition must either contain one of 'cmd' or 'args', and/or a 'container'."
 OPERATORS = "Constraint operator must be one of the following: [UNIQUE, LIKE, CLUSTER, GROUP_BY, UNLIKE]"

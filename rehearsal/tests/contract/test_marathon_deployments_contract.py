@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 import requests
 from rehearsal_support.daemons import eventually
 from rehearsal_support.marathons import SERVE, SLEEP, Instance, assert_deployed, assert_is, fresh
+
+pytestmark = pytest.mark.long(part="variants")
 
 Json = dict[str, Any]
 LOCKED = (

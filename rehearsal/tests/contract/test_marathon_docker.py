@@ -11,6 +11,8 @@ import pytest
 from rehearsal_support.daemons import Mesos, eventually
 from rehearsal_support.marathons import Instance, Marathons
 
+pytestmark = pytest.mark.long(part="variants")
+
 Json = dict[str, Any]
 
 

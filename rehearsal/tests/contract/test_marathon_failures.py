@@ -16,6 +16,8 @@ from rehearsal_support.relay import relay
 
 from rehearsal.doubles.marathon.mesos import IDLE
 
+pytestmark = pytest.mark.long(part="variants")
+
 Json = dict[str, Any]
 
 

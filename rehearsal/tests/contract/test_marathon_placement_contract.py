@@ -9,6 +9,8 @@ import requests
 from rehearsal_support.daemons import eventually
 from rehearsal_support.marathons import SERVE, SLEEP, Contract, Instance, address, assert_deployed, assert_is, fresh
 
+pytestmark = pytest.mark.long(part="variants")
+
 Json = dict[str, Any]
 
 

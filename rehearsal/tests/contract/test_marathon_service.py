@@ -9,6 +9,8 @@ import pytest
 from rehearsal_support.daemons import eventually
 from rehearsal_support.marathons import SLEEP, Contract, Instance, assert_is, fresh
 
+pytestmark = pytest.mark.long(part="variants")
+
 Json = dict[str, Any]
 
 

@@ -17,6 +17,8 @@ from marathon.models.events import MarathonDeploymentSuccess, MarathonEvent, Mar
 from rehearsal_support.daemons import eventually
 from rehearsal_support.marathons import SERVER, Contract, Instance, fresh
 
+pytestmark = pytest.mark.long(part="variants")
+
 
 @pytest.fixture
 def client(contract: Contract, marathon: Instance, monkeypatch: pytest.MonkeyPatch) -> Iterator[MarathonClient]:

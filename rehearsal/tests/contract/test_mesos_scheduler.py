@@ -52,6 +52,7 @@ def test_a_subscription_is_answered_as_recorded(framework: Framework) -> None:
         assert differences(framework, kind) == []
 
 
+@pytest.mark.long(part="variants")
 def test_a_task_runs_from_its_offer_to_its_acknowledged_end(framework: Framework) -> None:
     offer = framework.offer(is_roomy)
     port = ports(offer)[0]
@@ -69,6 +70,7 @@ def test_a_task_runs_from_its_offer_to_its_acknowledged_end(framework: Framework
     assert differences(framework, "UPDATE") == []
 
 
+@pytest.mark.long(part="variants")
 def test_the_exit_status_of_a_command_decides_the_state(framework: Framework) -> None:
     offer = framework.offer(is_roomy)
     names = [unique(end) for end in ("fails", "finishes", "signalled")]
@@ -78,6 +80,7 @@ def test_the_exit_status_of_a_command_decides_the_state(framework: Framework) ->
     assert framework.status(names[2], "TASK_FAILED")["message"].startswith("Command terminated with signal")
 
 
+@pytest.mark.long(part="variants")
 def test_a_command_has_its_ports_and_sandbox_in_the_environment(framework: Framework) -> None:
     offer = framework.offer(is_roomy)
     port = ports(offer)[0]
@@ -92,6 +95,7 @@ def test_a_command_has_its_ports_and_sandbox_in_the_environment(framework: Frame
     framework.status(name, "TASK_FINISHED")
 
 
+@pytest.mark.long(part="variants")
 def test_reconciliation_sends_the_latest_state(framework: Framework, workload: Workload) -> None:
     offer = framework.offer(is_roomy)
     name = unique("reconciled")
@@ -114,6 +118,7 @@ def test_reconciliation_sends_the_latest_state(framework: Framework, workload: W
     assert differences(framework, "UPDATE") == []
 
 
+@pytest.mark.long(part="variants")
 def test_declined_resources_are_offered_after_the_filter_or_revive(framework: Framework) -> None:
     offer = framework.offer(is_roomy)
 
@@ -134,6 +139,7 @@ def test_declined_resources_are_offered_after_the_filter_or_revive(framework: Fr
     framework.offer(lambda other: other["agent_id"] == offer["agent_id"], since=since)
 
 
+@pytest.mark.long(part="variants")
 def test_an_offer_can_be_used_once(framework: Framework) -> None:
     offer = framework.offer(is_roomy)
     framework.call("DECLINE", decline={"offer_ids": [offer["id"]]})
@@ -143,6 +149,7 @@ def test_an_offer_can_be_used_once(framework: Framework) -> None:
     assert status["message"] == f"Task launched with invalid offers: Offer {offer['id']['value']} is no longer valid"
 
 
+@pytest.mark.long(part="variants")
 def test_a_task_that_exceeds_its_offer_is_an_error(framework: Framework) -> None:
     offer = framework.offer(is_roomy)
     info = task("huge", "true")
@@ -153,6 +160,7 @@ def test_a_task_that_exceeds_its_offer_is_an_error(framework: Framework) -> None
     assert status["message"].startswith("Task uses more resources cpus(*):10000; mem(*):32 than available")
 
 
+@pytest.mark.long(part="variants")
 def test_a_framework_that_subscribes_again_keeps_its_id_and_tasks(cluster: Cluster) -> None:
     name = unique("survives")
     with Framework(cluster.leader, name="first", stays=True) as first:
@@ -169,6 +177,7 @@ def test_a_framework_that_subscribes_again_keeps_its_id_and_tasks(cluster: Clust
         third.wait_for_end()
 
 
+@pytest.mark.long(part="variants")
 def test_a_status_is_sent_again_until_it_is_acknowledged(framework: Framework) -> None:
     name = unique("again")
     framework.launch(framework.offer(is_roomy), task(name, "sleep 1000"))
@@ -177,6 +186,7 @@ def test_a_status_is_sent_again_until_it_is_acknowledged(framework: Framework) -
     assert framework.wait("UPDATE", since=since, seconds=20)["status"] == first
 
 
+@pytest.mark.long(part="variants")
 def test_calls_need_the_id_of_the_current_stream(framework: Framework) -> None:
     call = {"type": "REVIVE", "framework_id": {"value": framework.id}}
     status, text, headers = post(framework.address, call)
@@ -187,6 +197,7 @@ def test_calls_need_the_id_of_the_current_stream(framework: Framework) -> None:
     assert text.startswith("The stream ID included in this request didn't match the stream ID")
 
 
+@pytest.mark.long(part="variants")
 def test_a_standby_redirects_subscriptions_to_the_leader(cluster: Cluster) -> None:
     if cluster.standby is None:
         pytest.skip("the cluster under test has a single master")

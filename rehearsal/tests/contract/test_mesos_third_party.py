@@ -12,6 +12,8 @@ from urllib.parse import urlsplit
 import pytest
 from rehearsal_support.clusters import Cluster, unique
 
+pytestmark = pytest.mark.long(part="variants")
+
 LAUNCH = Path(__file__).with_name("third_party") / "launch.py"
 
 

@@ -18,6 +18,7 @@ from tests.support.programs import kubernetes as real_kubernetes
 from tests.support.samples.export import PASSWORD, docker
 
 pytestmark = [
+    pytest.mark.long(part="export"),
     pytest.mark.timeout(1800),  # the first test installs the programs
     pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning"),  # the server signs for itself
 ]

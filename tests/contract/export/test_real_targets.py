@@ -89,6 +89,7 @@ if GATEWAY_API := os.environ.get("RUNBOOK_CONTRACT_GATEWAY_API"):
     ENTRANCES["gateway"] = {"gateway_class": "any"}
 
 
+@pytest.mark.long(part="export")
 @pytest.mark.parametrize("entrance", ENTRANCES)
 def test_kubernetes_accepts_routes_and_the_addresses_on_marathon(
     server: Endpoint, tmp_path: Path, entrance: str
@@ -145,6 +146,7 @@ def test_compose_accepts_the_project(tmp_path: Path, decisions: str) -> None:
     assert command.replace('"${SECRET_CMD_1}"', plain["environment"]["SECRET_CMD_1"]) == PLAIN["cmd"]
 
 
+@pytest.mark.long(part="export")
 def test_no_label_or_character_stops_kustomize(tmp_path: Path) -> None:
     names = [
         "123",

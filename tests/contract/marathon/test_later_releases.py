@@ -24,6 +24,8 @@ from runbook.services.mesos.slave.checks import Registrations
 from runbook.services.mesos.slave.maintenance import MachineMode, MachineState, MaintenanceMode
 from runbook.site import Site
 
+pytestmark = pytest.mark.long(part="servers")
+
 
 @pytest.fixture(scope="module")
 def later(zookeeper_for_doubles: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Marathons]:

@@ -77,6 +77,7 @@ def test_scaling_restarting_and_deleting_are_followed(client: Marathon) -> None:
     assert client.find(name) is None
 
 
+@pytest.mark.long(part="servers")
 def test_an_app_with_a_dependency_outside_its_group_is_scaled(client: Marathon, marathon: Instance) -> None:
     group = fresh("shop")
     apps = [{"id": "worker", **SLEEP, "dependencies": ["/outside"]}, {"id": "other", **SLEEP, "uris": []}]
@@ -90,6 +91,7 @@ def test_an_app_with_a_dependency_outside_its_group_is_scaled(client: Marathon, 
     assert created.outcome == "created"
 
 
+@pytest.mark.long(part="servers")
 def test_a_change_right_after_a_kill_succeeds(client: Marathon, marathon: Instance) -> None:
     name = fresh("killed")
     (task,) = marathon.deploy({"id": name, **SLEEP})["tasks"]
@@ -97,6 +99,7 @@ def test_a_change_right_after_a_kill_succeeds(client: Marathon, marathon: Instan
     assert follow(client, client.scale(name, 2), deadline=60).running == 2
 
 
+@pytest.mark.long(part="servers")
 def test_tasks_that_a_forced_cancel_left_are_a_difference(client: Marathon, marathon: Instance) -> None:
     app = {"id": fresh("left"), **SLEEP}
     (old,) = marathon.deploy(app)["tasks"]
@@ -109,6 +112,7 @@ def test_tasks_that_a_forced_cancel_left_are_a_difference(client: Marathon, mara
     assert old["id"] not in marathon.ids(app["id"])
 
 
+@pytest.mark.long(part="servers")
 def test_a_deployment_that_cannot_end_is_explained(client: Marathon, marathon: Instance) -> None:
     name = fresh("too-big")
     app = {"id": name, "cmd": "sleep 1", "cpus": 1000}
@@ -126,6 +130,7 @@ def test_a_deployment_that_cannot_end_is_explained(client: Marathon, marathon: I
         follow(client, change, deadline=30)
 
 
+@pytest.mark.long(part="servers")
 def test_a_failing_app_is_explained_by_its_failure(client: Marathon) -> None:
     app = {"id": fresh("fails"), "cmd": "exit 3", "cpus": 0.01, "mem": 16, "backoffSeconds": 3}
     app["healthChecks"] = [{"protocol": "TCP"}]  # without one the deployment ends as soon as Mesos reports that it runs
@@ -167,6 +172,7 @@ def test_all_instances_name_the_same_elected_leader(client: Marathon) -> None:
     assert client.info()["frameworkId"]
 
 
+@pytest.mark.long(part="servers")
 def test_stored_state_is_measured_in_the_layouts_of_all_versions(zookeeper_for_doubles: str) -> None:
     """From 1.4 on it is /state/CATEGORY/BUCKET/ID, with old versions below (`ZkPersistenceStore.scala`)."""
     address, _, port = zookeeper_for_doubles.partition(":")
@@ -199,6 +205,7 @@ def test_stored_state_is_measured_in_the_layouts_of_all_versions(zookeeper_for_d
     assert stored.table()["kind"].tolist() == ["apps", "deployments", "group"]
 
 
+@pytest.mark.long(part="servers")
 def test_a_deployment_is_followed_beyond_the_end_of_its_leader(marathons: Marathons) -> None:
     for _ in range(2):
         marathons.instance()

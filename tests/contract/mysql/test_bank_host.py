@@ -19,6 +19,8 @@ from tests.soak.bank.judge import judge, outcome
 from tests.soak.bank.observations import Observations, Played
 from tests.soak.bank.schedule import Restore, Round
 
+pytestmark = pytest.mark.long(part="servers")
+
 CHECKOUT = Path(__file__).parents[3]
 WITH_CTRL_C = ("env", "--default-signal=INT")
 """If the tests run in the background, their commands would ignore SIGINT."""

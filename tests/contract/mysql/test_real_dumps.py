@@ -108,6 +108,7 @@ def test_damage_is_named_restored_and_undone(bench: Bench) -> None:
     assert "heron" not in (bench.host.home / "arguments").read_text() + json.dumps(backup.manifest.parts)
 
 
+@pytest.mark.long(part="servers")
 def test_proof_loads_databases_and_accounts_into_an_empty_server(bench: Bench) -> None:
     """The blob is larger than the server accepts, when it is saved and when it is loaded."""
     bench.sql("INSERT INTO shop.item VALUES (3, 'large', REPEAT(x'00', 1500000))")
@@ -167,6 +168,7 @@ def test_backup_that_015ec82d_wrote_restores(empty: Bench, tmp_path: Path) -> No
     assert empty.sql("SELECT COUNT(*) FROM fixture.lines_of_text") == [(1000,)]
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("seed", range(SEEDS or 1))
 def test_drawn_schema_comes_back_bit_for_bit(empty: Bench, seed: int) -> None:
     schema = DrawnSchema(seed, empty.flavor)
@@ -187,6 +189,7 @@ def test_drawn_schema_comes_back_bit_for_bit(empty: Bench, seed: int) -> None:
     assert empty.changed_since(before) == {}
 
 
+@pytest.mark.long(part="servers")
 def test_definitions_that_the_server_prints_inexactly(empty: Bench) -> None:
     empty.sql(
         "CREATE DATABASE d CHARSET utf8mb4",
@@ -210,6 +213,7 @@ def test_definitions_that_the_server_prints_inexactly(empty: Bench) -> None:
     assert empty.sql("SELECT b FROM d.g") == [("1🦆",)] or "table d.g" in outcome.text
 
 
+@pytest.mark.long(part="servers")
 def test_schema_with_a_history_shows_no_drift_after_a_restore(empty: Bench) -> None:
     empty.sql(
         "SET NAMES latin1, time_zone = '+08:00'",
@@ -235,6 +239,7 @@ def test_schema_with_a_history_shows_no_drift_after_a_restore(empty: Bench) -> N
         assert summaries(empty.part().plan(backup)) == {}
 
 
+@pytest.mark.long(part="servers")
 def test_what_is_not_carried_is_named(bench: Bench) -> None:
     tablespace = ("CREATE TABLESPACE space ADD DATAFILE 'space.ibd'", "CREATE TABLE placed (a INT) TABLESPACE space")
     special = {
@@ -287,6 +292,7 @@ def test_what_is_not_carried_is_named(bench: Bench) -> None:
         assert bench.sql("SELECT NEXTVAL(shop.s) > 1") == [(1,)]
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_stale_trigger_fails_alone(bench: Bench) -> None:
     bench.sql("ALTER TABLE shop.`odd ``name` CHANGE a c INT")
@@ -299,6 +305,7 @@ def test_stale_trigger_fails_alone(bench: Bench) -> None:
         assert bench.sql("SELECT c FROM shop.`odd ``name`") == [(1,), (1,)]
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_damaged_files_fail_alone_and_are_restored(bench: Bench) -> None:
     bench.sql("CREATE TABLE shop.old (a INT, KEY (a)) ENGINE = MyISAM", "INSERT INTO shop.old VALUES (1)")
@@ -330,6 +337,7 @@ def test_corrupt_page_is_restored_even_if_it_crashes_the_server(empty: Bench) ->
     assert empty.changed_since(before) == {}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_table_that_loads_wrongly_keeps_its_database_as_it_is(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """The backup is made to round a FLOAT, as mysqldump does."""
@@ -349,6 +357,7 @@ def test_table_that_loads_wrongly_keeps_its_database_as_it_is(bench: Bench, monk
     assert "table shop.sale" in outcome.text
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_migration_of_a_foreign_key_is_undone_only_for_both_tables(bench: Bench) -> None:
     before, backup = bench.contents(), bench.save()
@@ -367,6 +376,7 @@ def test_migration_of_a_foreign_key_is_undone_only_for_both_tables(bench: Bench)
         bench.part(tables=("shop.items",)).needs(backup)
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_restore_that_is_cut_is_continued(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each run loses its connection in the middle of a later request."""
@@ -416,6 +426,7 @@ def test_backup_is_one_snapshot_and_stores_only_changed_tables(bench: Bench, mon
     assert new_entries() == ["database/catalog.json", "database/shop/tables/sale.sql"]
 
 
+@pytest.mark.long(part="servers")
 def test_table_without_transactions_fails_alone_and_survives_a_restore(bench: Bench) -> None:
     bench.sql("CREATE TABLE shop.old (a INT) ENGINE = MyISAM", "INSERT INTO shop.old VALUES (1)")
     before, backup = bench.contents(), saved(bench.part(), bench.store)
@@ -453,6 +464,7 @@ def before_request(monkeypatch: pytest.MonkeyPatch, text: bytes, action: Callabl
     monkeypatch.setattr(Dialogue, "send", delayed)
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize(
     ("statement", "request_text", "nth"),
     [
@@ -487,6 +499,7 @@ def test_ddl_waits_for_the_end_of_the_dump(
     assert empty.changed_since(before) == {}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 @pytest.mark.parametrize(
     "change",
@@ -506,6 +519,7 @@ def test_ddl_just_before_the_locks_is_in_the_backup(
     assert empty.changed_since(after) == {}
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
 def test_table_that_is_being_renamed_is_no_orphan(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     empty.sql(*PRICES)
@@ -516,6 +530,7 @@ def test_table_that_is_being_renamed_is_no_orphan(empty: Bench, monkeypatch: pyt
     assert empty.sql("SHOW TABLES FROM d LIKE 'y'")
 
 
+@pytest.mark.long(part="servers")
 def test_snapshot_is_taken_after_the_last_lock(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """An earlier snapshot would have the reloaded table empty."""
     empty.sql(*PRICES, "CREATE TABLE y LIKE z")
@@ -542,6 +557,7 @@ def test_refusals_name_their_cause_and_no_value(bench: Bench) -> None:
     assert not room.probe().holds
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_plan_names_the_trigger_that_is_lost_with_an_unreadable_table(bench: Bench) -> None:
     bench.sql("CREATE TRIGGER shop.priced BEFORE INSERT ON shop.sale FOR EACH ROW SET NEW.price = 1")
@@ -553,6 +569,7 @@ def test_plan_names_the_trigger_that_is_lost_with_an_unreadable_table(bench: Ben
     assert bench.changed_since(before) == {}
 
 
+@pytest.mark.long(part="servers")
 def test_invalid_view_counts_as_unsaved_unless_the_backup_has_its_definition(bench: Bench) -> None:
     bench.sql("USE shop", "CREATE VIEW same AS SELECT price FROM sale", "CREATE VIEW edited AS SELECT item FROM sale")
     backup = bench.save()
@@ -576,6 +593,7 @@ def test_digests_of_format_2_stay_the_same(bench: Bench) -> None:
     assert digest == "d50457323c61f798532d16eee1bf8c3712d7e6c59319965e916c6df916892431", facts
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("flavor", ["5.7", "mariadb"], indirect=True)
 @pytest.mark.parametrize("damage", ["corrupt", "deleted"])
 def test_table_with_a_damaged_frm_is_restored_behind_the_gates(bench: Bench, damage: str) -> None:
@@ -604,6 +622,7 @@ def test_table_with_a_damaged_frm_is_restored_behind_the_gates(bench: Bench, dam
     assert bench.changed_since(before) == {}
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
 def test_tables_in_a_directory_with_an_invalid_name_are_named(empty: Bench) -> None:
     empty.sql("CREATE DATABASE d", "CREATE TABLE d.t (a INT) ENGINE = MyISAM", "FLUSH TABLES")
@@ -613,6 +632,7 @@ def test_tables_in_a_directory_with_an_invalid_name_are_named(empty: Bench) -> N
     assert "d-old" in text
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_account_is_half_restored_until_its_table_loads(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     backup, grants = bench.save(), bench.sql("SHOW GRANTS FOR reader")
@@ -625,6 +645,7 @@ def test_account_is_half_restored_until_its_table_loads(bench: Bench, monkeypatc
     assert bench.sql("SHOW GRANTS FOR reader") == grants
 
 
+@pytest.mark.long(part="servers")
 def test_stale_grants_cost_no_other_privilege(empty: Bench) -> None:
     empty.sql(
         "CREATE DATABASE d",
@@ -646,6 +667,7 @@ def test_stale_grants_cost_no_other_privilege(empty: Bench) -> None:
         empty.sql("SELECT hidden FROM d.t", **login)
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_plan_names_an_account_with_another_password(bench: Bench) -> None:
     backup = bench.save()
@@ -654,6 +676,7 @@ def test_plan_names_an_account_with_another_password(bench: Bench) -> None:
     assert "'reader'@'%'" in note
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_undo_gives_a_dropped_routine_its_grants(bench: Bench) -> None:
     backup = bench.save()
@@ -666,6 +689,7 @@ def test_undo_gives_a_dropped_routine_its_grants(bench: Bench) -> None:
     assert bench.part().compare(undo) == ()
 
 
+@pytest.mark.long(part="servers")
 def test_extra_tables_give_up_their_names_and_constraints(empty: Bench) -> None:
     empty.sql(
         "CREATE DATABASE d",
@@ -689,6 +713,7 @@ def test_extra_tables_give_up_their_names_and_constraints(empty: Bench) -> None:
     assert empty.changed_since(before) == {}
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
 def test_table_with_rows_stays_if_the_saved_remote_one_cannot_be_created(empty: Bench) -> None:
     options = f"HOST '127.0.0.1', PORT {empty.mysqld.port}, USER 'x', DATABASE 'a'"

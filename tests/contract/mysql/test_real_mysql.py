@@ -101,6 +101,7 @@ def troubles(mysqld: Mysqld) -> list[str]:
     return [cause.id for cause, _, _ in clients.judge(clients.ask(at(mysqld), ROOT, USER, DATABASE))]
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize(
     ("plant", "repair", "cause"),
     [
@@ -123,6 +124,7 @@ def test_a_server_that_takes_no_writes_is_found(
         assert troubles(mysqld) == []
 
 
+@pytest.mark.long(part="servers")
 def test_a_server_without_a_free_connection_is_found(mysqld: Mysqld) -> None:
     with at(mysqld).session(ROOT) as session, ExitStack() as opened:
         for _ in range(10):
@@ -154,6 +156,7 @@ def test_wrong_password_and_missing_database_are_named(mysqld: Mysqld) -> None:
         pytest.fail("logged in")
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize(
     ("fault", "hint", "repair"),
     [
@@ -171,6 +174,7 @@ def test_hint_for_a_refused_account_helps(mysqld: Mysqld, fault: str, hint: str,
     assert DATABASE in from_here(mysqld, USER).databases
 
 
+@pytest.mark.long(part="servers")
 def test_row_outlives_a_killed_server(mysqld: Mysqld) -> None:
     with at(mysqld).session(USER, DATABASE) as session:
         assert checks.read_rows(session) == []
@@ -187,6 +191,7 @@ def test_row_outlives_a_killed_server(mysqld: Mysqld) -> None:
     assert checks.outlived("killed;", written, before, after, rows).holds
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize(
     ("option", "cause"),
     [

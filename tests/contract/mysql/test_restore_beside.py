@@ -53,6 +53,7 @@ def beside(bench: Bench, into: str = "copy", **selection: Any) -> DatabaseBeside
     return DatabaseBeside(bench.hosts, BackupSelection(**(selection or {"databases": ("shop",)})), into)
 
 
+@pytest.mark.long(part="servers")
 def test_the_copy_has_the_saved_rows_and_nothing_that_reaches_the_live_tables(shop: Bench) -> None:
     if shop.flavor == "mariadb":
         shop.sql("USE shop", "CREATE SEQUENCE ids", "ALTER TABLE audit MODIFY id INT DEFAULT NEXTVAL(ids)")
@@ -75,6 +76,7 @@ def test_the_copy_has_the_saved_rows_and_nothing_that_reaches_the_live_tables(sh
     assert len(beside(shop).compare(backup)) == 2
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_the_notes_lead_past_generated_columns_and_cascades(shop: Bench) -> None:
     shop.sql("ALTER TABLE shop.customers ADD twice INT AS (id * 2), ADD `full name` TEXT")
@@ -124,6 +126,7 @@ def test_a_name_in_use_is_refused(shop: Bench) -> None:
         beside(shop, "other", tables=("shop.recent",)).plan(backup)
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_a_table_that_does_not_load_leaves_nothing(shop: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     backup, rows = shop.save(), SavedDatabase.rows
@@ -137,6 +140,7 @@ def position_of(backup: Backup) -> Any:
     return backup.manifest.parts["database"]["binary_log"]
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("engine", ["InnoDB", "MyISAM"])
 def test_the_position_is_that_of_the_snapshot_while_clients_write(shop: Bench, engine: str) -> None:
     """With the options of `mysql.binary_log_days`, each order is in the backup or after the position."""
@@ -167,6 +171,7 @@ def test_the_position_is_that_of_the_snapshot_while_clients_write(shop: Bench, e
     shop.shut_down()
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_a_long_statement_costs_the_position_and_not_the_backup(shop: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(binary_log, "PATIENCE", 0)
@@ -186,6 +191,7 @@ def test_a_long_statement_costs_the_position_and_not_the_backup(shop: Bench, mon
         assert cause in "".join(backup.manifest.uncovered)
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_commits_are_not_paused_behind_the_statement_of_an_event(shop: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(binary_log, "PATIENCE", 0)
@@ -207,6 +213,7 @@ def end_after_a_wait(bench: Bench, connection: int) -> None:
     bench.sql(f"KILL QUERY {connection}")
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_the_log_of_a_server_that_was_set_up_anew_is_not_taken_for_that_of_the_backup(shop: Bench) -> None:
     backup = shop.save()
@@ -216,6 +223,7 @@ def test_the_log_of_a_server_that_was_set_up_anew_is_not_taken_for_that_of_the_b
     assert any("cannot be replayed" in note for note in beside(shop).plan(backup).notes)
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_a_purged_log_is_named(shop: Bench) -> None:
     backup = shop.save()
@@ -229,6 +237,7 @@ def test_a_purged_log_is_named(shop: Bench) -> None:
 # the guides
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_copying_rows_back_waits_for_no_writer_of_other_rows(shop: Bench) -> None:
     restored(beside(shop, "shop_before"), shop.save())

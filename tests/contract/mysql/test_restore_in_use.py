@@ -204,6 +204,7 @@ def test_no_commit_is_lost_and_none_gets_past_a_key_or_a_trigger(bank: Bank) -> 
     assert bank.values("SELECT id FROM later") == set(extra)
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.usefixtures("slow_switch")
 @pytest.mark.parametrize("flavor", ["5.7", "8.4"], indirect=True)
 def test_waiting_clients_that_keep_their_transactions_open_do_not_stop_the_switch(
@@ -230,6 +231,7 @@ def test_waiting_clients_that_keep_their_transactions_open_do_not_stop_the_switc
     assert bank.values("SELECT id FROM orders") == {1}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 @pytest.mark.parametrize("save", [Bench.save, Bench.save_format_1])
 def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
@@ -252,6 +254,7 @@ def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
     assert bank.values("SELECT amount FROM ledger") == {100, 50}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_table_that_is_renamed_during_the_load_is_planned_again(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     bank.sql("INSERT INTO ledger VALUES (50)")
@@ -277,6 +280,7 @@ def test_open_transaction_is_named_before_any_change(bank: Bank, monkeypatch: py
         bank.restore(tables=("bank.customers",))
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_lock_that_is_taken_during_the_load_refuses_too(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "HOLD_WAIT", 1)
@@ -291,6 +295,7 @@ def test_lock_that_is_taken_during_the_load_refuses_too(bank: Bank, monkeypatch:
     assert bank.bench.changed_since(changed) == {}
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("flavor", ["8.4"], indirect=True)
 def test_server_that_records_locks_names_only_the_holder(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(locks, "HOLD_WAIT", 1)
@@ -311,6 +316,7 @@ def test_server_that_records_locks_names_only_the_holder(bank: Bank, monkeypatch
             assert outcome.text.endswith(f" by connection {holder.thread_id()} of root from 127.0.0.1 (node1)")
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_plan_names_open_transactions_without_taking_a_lock(bank: Bank) -> None:
     bench, tables = bank.bench, [SqlItem("table", "bank", "ledger")]
@@ -347,6 +353,7 @@ def test_nothing_is_switched_after_the_locks_are_lost(
 LEDGER = "SELECT amount FROM ledger"
 
 
+@pytest.mark.long(part="servers")
 def test_undoing_a_third_run_keeps_all_commits_if_the_first_two_replaced_nothing(bank: Bank) -> None:
     """The second one cannot know that."""
     bank.sql("INSERT INTO ledger VALUES (1)")
@@ -364,6 +371,7 @@ def test_undoing_a_third_run_keeps_all_commits_if_the_first_two_replaced_nothing
     assert bank.values(LEDGER) == {100, 1, 2, 3}
 
 
+@pytest.mark.long(part="servers")
 def test_undoing_a_rerun_keeps_the_commits_to_a_table_that_the_first_run_replaced(bank: Bank) -> None:
     bank.sql("INSERT INTO ledger VALUES (1)", "CREATE TABLE later (id INT)")
     output = bank.interrupt(DatabaseRestore, "_create_accounts")
@@ -377,6 +385,7 @@ def test_undoing_a_rerun_keeps_the_commits_to_a_table_that_the_first_run_replace
     assert bank.values(LEDGER) == {100, 1}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_undoing_a_wider_rerun_takes_each_table_from_the_run_that_replaced_it(bank: Bank) -> None:
     bank.sql("INSERT INTO ledger VALUES (1)")
@@ -388,6 +397,7 @@ def test_undoing_a_wider_rerun_takes_each_table_from_the_run_that_replaced_it(ba
     assert bank.values("SELECT name FROM customers") == {"Ann", "Bob"}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_undoing_leaves_out_a_database_that_did_not_load(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     bank.sql("CREATE DATABASE other", "CREATE TABLE other.t (a INT)")
@@ -403,6 +413,7 @@ def test_undoing_leaves_out_a_database_that_did_not_load(bank: Bank, monkeypatch
     assert bank.values("SELECT a FROM other.t") == {1}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_switch_that_is_cut_in_the_middle_stays_marked_and_is_continued(
     bank: Bank, monkeypatch: pytest.MonkeyPatch
@@ -425,6 +436,7 @@ def test_switch_that_is_cut_in_the_middle_stays_marked_and_is_continued(
     assert bank.values(LEDGER) == bank.values("SELECT id FROM orders") == set()
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_database_stays_marked_if_one_table_cannot_take_its_place(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     """A client creates the missing table at the last moment."""
@@ -444,6 +456,7 @@ def test_database_stays_marked_if_one_table_cannot_take_its_place(bank: Bank, mo
     assert bank.marked == []
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize(
     ("flavor", "definition", "file"),
     [
@@ -467,6 +480,7 @@ def test_damaged_table_that_another_one_uses_is_restored(bank: Bank, definition:
     assert bank.noted("readers and writers wait too").endswith(": bank.ledger, bank.orders")
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_damaged_table_that_was_added_after_the_backup_is_dropped(bank: Bank) -> None:
     saved = bank.bench.contents()
@@ -480,6 +494,7 @@ def test_damaged_table_that_was_added_after_the_backup_is_dropped(bank: Bank) ->
     assert bank.bench.changed_since(saved) == {}
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_empty_database_stays_marked_if_no_table_loads(empty: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """As on a new server, whose image has created the database, with a full disk. Apps must not start on it."""
@@ -495,6 +510,7 @@ def test_empty_database_stays_marked_if_no_table_loads(empty: Bench, monkeypatch
     assert bank.marked == []
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_table_in_a_tablespace_keeps_its_counter_and_its_exact_default(empty: Bench) -> None:
     empty.sql(
@@ -508,6 +524,7 @@ def test_table_in_a_tablespace_keeps_its_counter_and_its_exact_default(empty: Be
     assert bank.sql("INSERT INTO t VALUES ()", "SELECT * FROM t") == [(41, "🦆")]
 
 
+@pytest.mark.long(part="servers")
 @on_5_7
 def test_locks_of_a_backup_end_if_its_machine_falls_silent(bank: Bank, monkeypatch: pytest.MonkeyPatch) -> None:
     limits = []
@@ -517,6 +534,7 @@ def test_locks_of_a_backup_end_if_its_machine_falls_silent(bank: Bank, monkeypat
     assert limits == [["600", "600"]]
 
 
+@pytest.mark.long(part="servers")
 def test_ids_are_not_used_twice_and_orphans_are_counted(bank: Bank) -> None:
     bank.sql("INSERT INTO customers (name) VALUES ('Bob'), ('Eve')", "INSERT INTO orders (id, customer) VALUES (2, 2)")
     bank.restore(tables=("bank.customers",))
@@ -540,6 +558,7 @@ def test_ids_are_not_used_twice_and_orphans_are_counted(bank: Bank) -> None:
     assert bank.sql("INSERT INTO customers (name) VALUES ('Carol')", "SELECT LAST_INSERT_ID()") == [(3,)]
 
 
+@pytest.mark.long(part="servers")
 def test_counter_survives_the_keys_and_triggers_of_its_table(empty: Bench) -> None:
     """The second table has outgrown the saved type of its id."""
     empty.sql(
@@ -559,6 +578,7 @@ def test_counter_survives_the_keys_and_triggers_of_its_table(empty: Bench) -> No
         bank.sql("INSERT INTO tree (up) VALUES (99)")
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("flavor", ["mariadb"], indirect=True)
 def test_sequence_does_not_go_back(empty: Bench) -> None:
     empty.sql(
@@ -570,6 +590,7 @@ def test_sequence_does_not_go_back(empty: Bench) -> None:
     assert bank.sql("INSERT INTO t VALUES ()", "SELECT a FROM t") == [(3,)]
 
 
+@pytest.mark.long(part="servers")
 def test_existing_account_gets_the_grants_that_it_lacks(bank: Bank) -> None:
     bench = bank.bench
     bank.sql(

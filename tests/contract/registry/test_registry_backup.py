@@ -274,6 +274,7 @@ DAMAGE: dict[str, tuple[Callable[[Daemon], object], set[str]]] = {
 }
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("cached", [True, False], ids=["cached", "restarted"])
 @pytest.mark.parametrize("case", DAMAGE)
 def test_damage_is_found_and_repaired_past_the_cache(
@@ -300,6 +301,7 @@ def test_damage_is_found_and_repaired_past_the_cache(
     assert pulled(daemon) == before
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.parametrize("case", [case for case in DAMAGE if case.endswith(("blob", "manifest", "tag"))])
 def test_damaged_image_fails_alone_in_a_backup(daemon: Daemon, tmp_path: Path, case: str) -> None:
     DAMAGE[case][0](daemon)
@@ -362,6 +364,7 @@ def test_repository_that_the_catalog_omits_is_saved_and_moved(daemon: Daemon, tm
     assert (by_previous.holds, list(by_previous.lacks)) == (ALL, ["catalog"])
 
 
+@pytest.mark.long(part="servers")
 def test_pages_of_the_catalog_skip_and_repeat_nothing(daemon: Daemon) -> None:
     names = ["shop/api", "shop/db", "shop-web", "shop.old"]
     for name in names:
@@ -371,6 +374,7 @@ def test_pages_of_the_catalog_skip_and_repeat_nothing(daemon: Daemon) -> None:
             assert sorted(registry.repositories(size)) == sorted(["a", "team/b", *names])
 
 
+@pytest.mark.long(part="servers")
 def test_a_file_is_hashed_again_only_after_a_change(daemon: Daemon, tmp_path: Path) -> None:
     log = tmp_path / "hashed"
     daemon.program("sha256sum", f'echo $# >> {log}; exec {shutil.which("sha256sum")} "$@"')
@@ -382,6 +386,7 @@ def test_a_file_is_hashed_again_only_after_a_change(daemon: Daemon, tmp_path: Pa
     assert log.read_text().split() == ["4", "1"]
 
 
+@pytest.mark.long(part="servers")
 def test_without_the_files_images_are_linked_and_read_back(daemon: Daemon, tmp_path: Path) -> None:
     restoring = part(daemon, data="elsewhere")
     backup = saved(restoring, tmp_path / "store")
@@ -395,6 +400,7 @@ def test_without_the_files_images_are_linked_and_read_back(daemon: Daemon, tmp_p
     assert summaries(part(daemon).plan(backup)).keys() == ONE
 
 
+@pytest.mark.long(part="servers")
 @pytest.mark.usefixtures("with_schema_1")
 def test_schema_1_is_repaired_but_is_an_obstacle_on_registry_3(daemon: Daemon, tmp_path: Path) -> None:
     push_schema1(Pusher(daemon.url), "old", "1")
@@ -418,6 +424,7 @@ def test_read_only_registry_is_known_before_any_change(daemon: Daemon, tmp_path:
     assert not condition.probe().holds
 
 
+@pytest.mark.long(part="servers")
 def test_restart_that_failed_after_the_repair_is_still_planned(daemon: Daemon, tmp_path: Path) -> None:
     backup = saved(part(daemon), tmp_path / "store")
     DAMAGE["cut blob"][0](daemon)

@@ -10,6 +10,8 @@ import pytest
 
 from benchmarks import backup_registry, backups, registry_catalog
 
+pytestmark = pytest.mark.long(part="servers")
+
 
 def test_all_clients_return_the_same_catalog(
     binary: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -54,6 +54,7 @@ def trace(tmp_path, monkeypatch):
     return trace
 
 
+@pytest.mark.long(part="variants")
 def test_a_fleet_and_its_forked_kernels(trace, tmp_path):
     with machine(tmp_path / "work", PYTHONPATH=str(FIXTURES)) as here:
         working_directory(here.directory, a="")
@@ -70,6 +71,7 @@ def test_a_kernel_that_is_not_forked(trace):
     assert not trace.exists()
 
 
+@pytest.mark.long(part="variants")
 def test_jupyterlab_starts_its_kernels_here(trace, tmp_path):
     work = working_directory(tmp_path / "work", a="")
     with opened(work, work / "sites/a.yml", home=tmp_path / "home", notebooks=ROOT / "notebooks") as lab:
@@ -79,6 +81,7 @@ def test_jupyterlab_starts_its_kernels_here(trace, tmp_path):
     assert not trace.exists()
 
 
+@pytest.mark.long(part="variants")
 def test_a_served_page(trace, tmp_path):
     ping = answer(200, {"repositories": []}, **{"Docker-Distribution-Api-Version": "registry/2.0"})
     with Loopback(lambda request: [ping]) as registry, serving(tmp_path, registry.port, "plan") as console:

@@ -159,6 +159,7 @@ def test_a_dask_worker_with_an_unprotected_port_gets_no_site(observe: Observe, o
     assert "stop it and use `runbook fleet worker`" in output
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_a_dask_worker_that_follows_the_hint_is_used(observe: Observe) -> None:
     observed = observe("dask worker tcp://127.0.0.1:8786 --host 127.0.0.1 --dashboard-address 127.0.0.1:0")

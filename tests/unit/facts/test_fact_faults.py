@@ -160,7 +160,7 @@ FAULTS = {
     "is silent": "exit 0",
     "babbles": "echo {",
 }
-MARKS = {"hangs": pytest.mark.slow}
+MARKS = {"hangs": pytest.mark.long(part="variants")}
 SECRET = "Tr0ub4dor"
 
 

@@ -96,6 +96,7 @@ def test_a_reviewed_plan_is_applied_in_waves_and_resumed_after_a_failure(home):
     assert run.versions().frame.to_numpy().tolist() == [["mesos", "0.28.0", 3, "a, b, c"]]
 
 
+@pytest.mark.long(part="variants")
 def test_a_first_signal_lets_sites_end_and_a_second_interrupts_them(home):
     working_directory(home.directory, a="", b="", c="")
     order(home, "a", "wait")
@@ -111,6 +112,7 @@ def test_a_first_signal_lets_sites_end_and_a_second_interrupts_them(home):
     assert home.outcomes(command.ended(130)) == {"a": "changed", "b": "died", "c": "not started"}
 
 
+@pytest.mark.long(part="variants")
 def test_a_killed_command_leaves_its_site_unknown_and_never_applies_it_twice(home):
     working_directory(home.directory, a="", b="")
     order(home, "a", "wait")
@@ -131,6 +133,7 @@ def test_a_killed_command_leaves_its_site_unknown_and_never_applies_it_twice(hom
     assert len(record.all_of(home.directory / "outputs/sites/a")) == 1
 
 
+@pytest.mark.long(part="variants")
 def test_a_plan_is_applied_without_a_site_that_is_down_and_another_is_caught_up(home):
     working_directory(home.directory, a="", b="", c="")
     order(home, "a", "fail")
@@ -153,6 +156,7 @@ with cluster.connected(order.FleetAccess(), Path.cwd(), Path("outputs")) as clie
 """
 
 
+@pytest.mark.long(part="variants")
 def test_the_scheduler_in_the_commands_process_never_drops_its_worker(tmp_path):
     assert subprocess.check_output([sys.executable, "-c", LOCAL_CLUSTER], cwd=tmp_path, text=True) == "None\n"
 
@@ -180,6 +184,7 @@ def remote(home: Machine, **sites: str) -> Remote:
     return Remote(there, address, tls, scheduler, worker, ["--scheduler", address, "--store", top / "store", *tls])
 
 
+@pytest.mark.long(part="variants")
 def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(home):
     north = "worker: north\n"
     secret = north + 'mesos: {zk_digest: "env:ONLY_THERE"}\n'
@@ -202,6 +207,7 @@ def test_sites_run_on_the_worker_that_reaches_them_and_their_records_come_home(h
     assert status["sites"]["a"]["reason"] == "it has no service to ask"
 
 
+@pytest.mark.long(part="variants")
 def test_a_site_is_applied_once_although_its_worker_and_then_the_scheduler_are_killed(home):
     far = remote(home, a="worker: north\n", b="worker: north\n")
     for site in "ab":

@@ -57,6 +57,7 @@ def test_a_job_that_is_repeated_or_delayed_begins_no_further_attempt(send):
     assert applied(Path()) == {"a": 1}
 
 
+@pytest.mark.long(part="variants")
 def test_no_delayed_job_runs_after_nothing_was_done(send):
     refused = send(2, store=os.path.abspath("not-mounted"))
     assert (refused.begun, "does not see the same store" in refused.error) == (False, True)
@@ -68,6 +69,7 @@ def test_no_delayed_job_runs_after_nothing_was_done(send):
     assert applied(Path()) == {"a": 1}
 
 
+@pytest.mark.long(part="variants")
 def test_a_site_is_not_begun_again_whatever_was_deleted(send):
     send(1)
     for number, directory in ((2, RECORDS / name(1)), (3, RECORDS)):
@@ -80,6 +82,7 @@ def test_a_site_is_not_begun_again_whatever_was_deleted(send):
     assert applied(Path()) == {"a": 1}
 
 
+@pytest.mark.long(part="variants")
 def test_a_record_that_is_removed_while_its_site_runs_does_not_mean_that_nothing_was_done(send):
     def remove(chapter):
         if Path("sites/a.waiting").exists() and not Path("removed").exists():
@@ -91,6 +94,7 @@ def test_a_record_that_is_removed_while_its_site_runs_does_not_mean_that_nothing
     assert applied(Path()) == {"a": 1}
 
 
+@pytest.mark.long(part="variants")
 def test_the_record_of_a_worker_that_kept_no_log_is_found(send):
     send(1)
     shutil.rmtree("outputs/sites/.jobs")
@@ -101,6 +105,7 @@ def test_the_record_of_a_worker_that_kept_no_log_is_found(send):
     assert applied(Path()) == {"a": 1}
 
 
+@pytest.mark.long(part="variants")
 def test_a_damaged_log_leaves_the_site_unknown(send):
     Path("outputs/sites/.jobs/a").mkdir(parents=True)
     Path("outputs/sites/.jobs/a/run.json").write_text("{")

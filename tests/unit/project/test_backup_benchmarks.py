@@ -15,12 +15,14 @@ from tests.support.programs.zookeeper import IS_INSTALLED
 needs_zookeeper = Need("ZooKeeper", IS_INSTALLED)
 
 
+@pytest.mark.long(part="variants")
 @needs_zookeeper
 def test_each_row_of_the_runbook_copies_the_znodes(capsys: pytest.CaptureFixture[str]) -> None:
     backup_znodes.main(["--znodes", "300", "--rounds", "1", "--no-zk-shell", "--no-save"], standalone_mode=False)
     assert "Znodes: 300" in capsys.readouterr().out
 
 
+@pytest.mark.long(part="variants")
 @needs_zookeeper
 def test_a_copy_that_differs_is_not_counted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backup_znodes, "copy_by_runbook", lambda *_: (Timing(1, 1, 1, 1), {}))

@@ -154,6 +154,7 @@ def test_ansible_gets_one_fork_per_host_up_to_50(fleet: Fleet) -> None:
     assert ansible.environment(fleet.sized(500))["ANSIBLE_FORKS"] == "50"
 
 
+@pytest.mark.long(part="variants")
 @needs_sshd
 def test_the_core_converges_real_ssh_hosts() -> None:
     with fleets.start(2) as hosts:
@@ -163,6 +164,7 @@ def test_the_core_converges_real_ssh_hosts() -> None:
     assert not hosts.directory.exists()
 
 
+@pytest.mark.long(part="variants")
 @needs_sshd
 def test_a_run_that_fails_or_leaves_work_undone_is_an_error() -> None:
     class Failing(Core):
@@ -230,6 +232,7 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
 # every benchmark, at a tiny size. See also tests/lab/test_benchmarks_nodes.py and test_registry_benchmark.py.
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "title"),

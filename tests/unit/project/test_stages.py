@@ -86,6 +86,7 @@ def project(tmp_path: Path) -> Project:
     return project
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(
     ("fault", "workers"),
     [("assert False", "0"), ("request.addfinalizer(lambda: 1 / 0)", "0"), ("pytest.skip('no program')", "1")],
@@ -102,12 +103,14 @@ def test_only_the_failed_file_runs_again_and_is_named(project: Project, fault: s
     assert "first: test_b.py passed only when repeated" in project.output
 
 
+@pytest.mark.long(part="variants")
 def test_killed_run_continues_with_the_unfinished_file(project: Project) -> None:
     assert project.run(test_b="os.killpg(0, signal.SIGKILL)") == ["test_a", "test_b"]
     assert project.run() == ["test_b", "test_c", "second"]
     assert (project.run(), project.status) == ([], 0)
 
 
+@pytest.mark.long(part="variants")
 def test_results_of_another_commit_or_other_variables_do_not_count(project: Project) -> None:
     project.run()
     assert project.run("--before", "down", "first", "second SEED=2") == ["down", "second"]
@@ -118,6 +121,7 @@ def test_results_of_another_commit_or_other_variables_do_not_count(project: Proj
     assert project.run() == ["test_a", "test_b", "test_c", "second"]
 
 
+@pytest.mark.long(part="variants")
 def test_a_stage_that_another_run_has_taken_is_left_to_it(project: Project) -> None:
     stage = Stage(project.directory, git(project.directory, "rev-parse", "HEAD"), "first")
     with FileLock(stage.file.with_suffix(".lock")):
@@ -125,6 +129,7 @@ def test_a_stage_that_another_run_has_taken_is_left_to_it(project: Project) -> N
     assert "first unfinished" in project.output
 
 
+@pytest.mark.long(part="variants")
 def test_results_after_an_edit_do_not_count(project: Project) -> None:
     project.run(test_b="pathlib.Path('pytest.ini').write_text('#')")
     assert project.status == 1
@@ -133,6 +138,7 @@ def test_results_after_an_edit_do_not_count(project: Project) -> None:
     assert project.run() == ["test_b", "test_c", "second"]
 
 
+@pytest.mark.long(part="variants")
 def test_options_of_the_caller_hide_no_failure(project: Project) -> None:
     project.run(test_b="assert False", PYTEST_ADDOPTS="-k one", MAKEFLAGS="i")
     assert "first failed" in project.output
@@ -146,6 +152,7 @@ def test_skipped_module_fails(project: Project) -> None:
     assert "this run allows no skip" in project.output
 
 
+@pytest.mark.long(part="variants")
 def test_a_flaky_test_that_passes_its_rerun_is_named(project: Project) -> None:
     (project.directory / "pytest.ini").write_text("[pytest]\naddopts = -p pytest_rerunfailures --reruns 1\n")
     project.commit()

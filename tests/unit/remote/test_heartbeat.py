@@ -20,6 +20,7 @@ LIMIT = 2.5
 SLOW = "slow() { for n in 1 2 3 4 5 6 7 8; do echo $n; sleep 0.5; done; return 7; }\n"
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_a_script_that_makes_progress_outlasts_its_deadline(session: SshSession, emitted: list[events.Event]) -> None:
     ask(session, ":")
@@ -48,6 +49,7 @@ def artifact(tmp_path: Path) -> Upload:
     return Upload(tmp_path / "large", hashlib.sha256(content).hexdigest(), "large")
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_a_slow_upload_outlasts_its_deadline(session: SshSession, artifact: Upload) -> None:
     ask(session, ":")

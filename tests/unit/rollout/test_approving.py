@@ -205,6 +205,7 @@ def test_a_parameter_file_that_is_edited_during_a_rollout_ends_it(cluster: Clust
     assert "changed while the rollout was running" in applied.result.stdout
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_the_cell_timeout_limits_silence_not_work(cluster: Cluster) -> None:
     cluster.write("chapter.work(7)", "import time\n\ntime.sleep(600)")

@@ -89,6 +89,7 @@ def test_forked_kernels_share_nothing_but_modules(server: ForkServer, monkeypatc
     assert "A_SECRET" not in environment
 
 
+@pytest.mark.long(part="variants")
 def test_the_working_directory_adds_modules_but_does_not_replace_the_package(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,12 +121,14 @@ sys.stdout.flush = slow_flush
 """
 
 
+@pytest.mark.long(part="variants")
 def test_output_thread_lives_until_the_shutdown_is_answered(server: ForkServer, tmp_path: Path) -> None:
     """Otherwise the kernel may wait forever for a thread that ended."""
     execute(SLOW_FLUSH.format(path=str(tmp_path / "alive")), server)
     assert (tmp_path / "alive").read_text() == "True"
 
 
+@pytest.mark.long(part="variants")
 def test_open_files_of_cells_and_their_modules_are_written_at_the_exit(
     server: ForkServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -136,6 +139,7 @@ def test_open_files_of_cells_and_their_modules_are_written_at_the_exit(
     assert (tmp_path / "of-cell").read_text() == "two"
 
 
+@pytest.mark.long(part="variants")
 def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(own_server: ForkServer) -> None:
     kill = "import os, signal, time\nos.kill(os.getppid(), signal.SIGKILL)\ntime.sleep(600)"
     nb = new_notebook(cells=[new_code_cell(kill)])
@@ -149,6 +153,7 @@ def test_killed_server_ends_its_kernels_and_the_next_kernel_is_ordinary(own_serv
     assert output.text == f"{os.getpid()}\n"
 
 
+@pytest.mark.long(part="variants")
 def test_kernels_with_a_python_of_their_own_are_not_forked(server: ForkServer) -> None:
     provisioner = ForkedProvisioner(server=server)
     command = [*KERNEL, "-f", "kernel.json"]
@@ -167,6 +172,7 @@ def test_signals_reach_a_forked_kernel(server: ForkServer, tmp_path: Path) -> No
     assert kernel.poll() == kernel.returncode
 
 
+@pytest.mark.long(part="variants")
 def test_waiting_kernel_is_replaced_if_it_dies_and_killed_if_unused(server: ForkServer) -> None:
     kernel = NotebookKernel("python3", os.environ, None, server)
     first = kernel.manager().provisioner.process
@@ -188,12 +194,14 @@ def install_kernelspec(directory: Path, name: str, monkeypatch: pytest.MonkeyPat
     monkeypatch.setenv("JUPYTER_PATH", str(directory))
 
 
+@pytest.mark.long(part="variants")
 def test_python3_of_another_environment_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     install_kernelspec(tmp_path, "python3", monkeypatch)
     (output,) = execute("import sys; print(sys.executable)", None).cells[0].outputs
     assert output.text.strip() == sys.executable
 
 
+@pytest.mark.long(part="variants")
 def test_kernel_that_does_not_start_shows_what_it_printed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     install_kernelspec(tmp_path, "other", monkeypatch)
     nb = new_notebook(cells=[new_code_cell("1")], metadata={"papermill": {}})

@@ -58,6 +58,7 @@ def test_papermill_fails_with_the_chapter(run: Callable[..., Result], mode: str,
     assert recorded()["outcome"] == "failed"
 
 
+@pytest.mark.long(part="variants")
 def test_engine_works_with_a_long_tmpdir(
     run: Callable[..., Result], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -70,6 +71,7 @@ def test_engine_works_with_a_long_tmpdir(
     assert (recorded()["outcome"], recorded()["changed"]) == ("changed", 1)
 
 
+@pytest.mark.long(part="variants")
 def test_papermill_refuses_a_misspelt_parameter(run: Callable[..., Result]) -> None:
     """Its own engine only warns: the chapter refuses it."""
     done = run("changes", "-p", "moed", "apply")
@@ -111,6 +113,7 @@ def test_secrets_are_masked_and_sockets_are_private(
     assert list(directory.iterdir()) == []
 
 
+@pytest.mark.long(part="variants")
 def test_crashed_interpreter_is_the_reason(notebook: nbformat.NotebookNode) -> None:
     notebook.cells.append(new_code_cell("import faulthandler; faulthandler._sigsegv()"))
     with pytest.raises(RuntimeError, match="Kernel died"):
@@ -119,6 +122,7 @@ def test_crashed_interpreter_is_the_reason(notebook: nbformat.NotebookNode) -> N
     assert reason.startswith("kernel killed by signal 11 (SIGSEGV)")
 
 
+@pytest.mark.long(part="variants")
 def test_cell_that_runs_out_of_time_is_the_reason(notebook: nbformat.NotebookNode) -> None:
     notebook.cells[1].source = "import time; time.sleep(600)"
     notebook.cells.append(new_code_cell("print(a)"))
@@ -147,6 +151,7 @@ ThreadPoolExecutor().submit(is_interactive).result()
 """
 
 
+@pytest.mark.long(part="variants")
 def test_cells_are_interactive_if_their_frontend_can_answer() -> None:
     """JupyterLab can, nbclient and so papermill cannot."""
     manager, client = start_new_kernel(kernel_name="python3")

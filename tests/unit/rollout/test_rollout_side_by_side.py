@@ -130,6 +130,7 @@ def test_sequential_runs_one_chapter_at_a_time_also_when_resumed(monkeypatch: py
     assert starts_and_ends() == ["+1", "-1", "+2", "-2"] * 2
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=lambda number: number.name)
 def test_signal_ends_all_chapters_and_resume_runs_what_is_left(tmp_path: Path, number: signal.Signals) -> None:
@@ -172,6 +173,7 @@ def test_signal_ends_all_chapters_and_resume_runs_what_is_left(tmp_path: Path, n
     assert done.content["checks"] == 4  # no completed section ran twice
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_full_disk_in_one_chapter_ends_the_others(
     tmp_path: Path, kernels: pytest.MonkeyPatch, monkeypatch: pytest.MonkeyPatch

@@ -93,6 +93,7 @@ NOW = "os.kill(os.getpid(), signal.SIGTERM)"
 SOON = "import asyncio; asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGTERM)"
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(
     ("module", "method", "sending"),
     [
@@ -115,6 +116,7 @@ def test_a_signal_inside_the_event_loop_is_recorded_as_such(
     assert kernels_of(tmp_path) == []
 
 
+@pytest.mark.long(part="variants")
 def test_ctrl_c_ends_verify_but_a_killed_kernel_does_not() -> None:
     with running("verify", "kernel_is_killed", "cell_never_ends") as process:
         process.send_signal(signal.SIGINT)

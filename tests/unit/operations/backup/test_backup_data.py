@@ -95,6 +95,7 @@ def beside(part: DataPart, path: Path) -> DataBeside:
     return DataBeside(part.hosts, part.selection, str(path))
 
 
+@pytest.mark.long(part="variants")
 def test_into_unpacks_beside_a_running_app(
     part: DataPart, backup: Backup, directory: Path, app: dict[str, Any]
 ) -> None:
@@ -109,6 +110,7 @@ def test_into_unpacks_beside_a_running_app(
     assert [item.summary for item in beside(part, copy).compare(backup)] == ["differs from the backup"]
 
 
+@pytest.mark.long(part="variants")
 def test_into_keeps_several_directories_apart(
     part: DataPart, directory: Path, app: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -149,6 +151,7 @@ def test_into_leaves_a_path_that_appears_after_the_plan(part: DataPart, backup: 
     assert not list(copy.iterdir())
 
 
+@pytest.mark.long(part="variants")
 def test_missing_directory_is_created(part: DataPart, backup: Backup, directory: Path, tmp_path: Path) -> None:
     directory.parent.rename(tmp_path / "gone")
     assert summaries(restored(part, backup)) == {f"data node1:{directory}": "create"}
@@ -252,6 +255,7 @@ def acl_for(uid: int) -> bytes:
     return struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries)
 
 
+@pytest.mark.long(part="variants")
 def test_sparse_file_stays_sparse_and_is_stored_once(part: DataPart, directory: Path, tmp_path: Path) -> None:
     """Hashing the holes of this terabyte would outlast the limit of a test."""
     image = directory / ("磁盘" * 30)
@@ -276,6 +280,7 @@ def test_sparse_file_stays_sparse_and_is_stored_once(part: DataPart, directory: 
         assert os.pread(file.fileno(), 8, 2**39 - 4) == b"\0middle\0"
 
 
+@pytest.mark.long(part="variants")
 def test_attributes_acls_times_and_odd_names_come_back(part: DataPart, directory: Path, tmp_path: Path) -> None:
     def state() -> dict[Path, object]:
         paths = [directory, *directory.rglob("*")]
@@ -296,6 +301,7 @@ def test_attributes_acls_times_and_odd_names_come_back(part: DataPart, directory
     assert state() == before
 
 
+@pytest.mark.long(part="variants")
 def test_attributes_that_a_disk_drops_are_named(
     part: DataPart, directory: Path, server: SshServer, tmp_path: Path
 ) -> None:
@@ -319,6 +325,7 @@ def test_archive_of_format_1_is_restored(part: DataPart, directory: Path, tmp_pa
     assert restored(part, backup).differences
 
 
+@pytest.mark.long(part="variants")
 def test_files_that_tar_padded_or_lost_are_named(
     part: DataPart, directory: Path, server: SshServer, tmp_path: Path
 ) -> None:
@@ -332,6 +339,7 @@ def test_files_that_tar_padded_or_lost_are_named(
     assert "File shrank" in part.plan(backup).notes[0]
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize("tar", [None, "exit 2", f'{TAR} "$@" | head -c 1536'], ids=["dead", "error", "cut"])
 def test_host_directory_and_app_fail_alone(
     part: DataPart, directory: Path, second: Path, fleet: Fleet, tmp_path: Path, tar: str | None
@@ -348,6 +356,7 @@ def test_host_directory_and_app_fail_alone(
     assert [backup.entry(name).facts["apps"] for name in backup.names("data/")] == [["/wiki"]]
 
 
+@pytest.mark.long(part="variants")
 def test_app_that_lacks_one_directory_is_not_whole(
     part: DataPart, app: dict[str, Any], tree: Path, server: SshServer, tmp_path: Path
 ) -> None:
@@ -360,6 +369,7 @@ def test_app_that_lacks_one_directory_is_not_whole(
     assert part.plan(backup).notes == ("the backup has only some of the directories of /wiki",)
 
 
+@pytest.mark.long(part="variants")
 def test_target_that_cannot_be_read_is_moved_aside(
     part: DataPart, backup: Backup, directory: Path, server: SshServer
 ) -> None:
@@ -367,6 +377,7 @@ def test_target_that_cannot_be_read_is_moved_aside(
     assert list(summaries(restored(part, backup)).values()) == ["cannot be read: move aside and restore"]
 
 
+@pytest.mark.long(part="variants")
 def test_dead_host_is_refused_by_the_plan(
     part: DataPart, second: Path, backup: Backup, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -389,6 +400,7 @@ def test_nothing_is_switched_until_all_is_unpacked_and_checked(
     assert not part.half_restored(backup)
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize("scripts", range(1, 8))
 def test_rerun_continues_after_each_script(
     part: DataPart, directory: Path, second: Path, backup: Backup, monkeypatch: pytest.MonkeyPatch, scripts: int
@@ -412,10 +424,12 @@ def test_rerun_continues_after_each_script(
     assert sorted(path.name[:11] for path in second.parent.iterdir()) == ["data", "data.before", "shop", "shop.before"]
 
 
+@pytest.mark.long(part="variants")
 def test_the_plan_says_how_data_is_undone(part: DataPart, backup: Backup) -> None:
     assert "move DIRECTORY.before-restore-TIME back" in part.plan(backup).notes[-1]
 
 
+@pytest.mark.long(part="variants")
 def test_half_a_switch_is_no_backup(part: DataPart, second: Path, backup: Backup, fleet: Fleet, tmp_path: Path) -> None:
     (second / "orders").write_text("later")
     fleet["node2"].program("mv", f'[ "$1" = -nT ] && exec {shutil.which("mv")} "$@"')
@@ -430,6 +444,7 @@ def test_half_a_switch_is_no_backup(part: DataPart, second: Path, backup: Backup
     assert list(summaries(restored(part, backup)).values()) == ["finish the interrupted restore", "create"]
 
 
+@pytest.mark.long(part="variants")
 def test_directory_within_another_returns_with_it(
     part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path
 ) -> None:
@@ -440,6 +455,7 @@ def test_directory_within_another_returns_with_it(
     assert not (directory / "sub/later").exists()
 
 
+@pytest.mark.long(part="variants")
 def test_directories_of_one_disk_need_room_together(
     part: DataPart, app: dict[str, Any], directory: Path, server: SshServer, tmp_path: Path
 ) -> None:
@@ -451,6 +467,7 @@ def test_directories_of_one_disk_need_room_together(
         restored(part, backup)
 
 
+@pytest.mark.long(part="variants")
 def test_backup_states_its_limits(part: DataPart, app: dict[str, Any], tmp_path: Path) -> None:
     app["tasks"] = [{"id": "wiki.1"}]
     app["container"]["volumes"] += [{"hostPath": "/var/run/docker.sock"}, {"containerPath": "x", "persistent": {}}]
@@ -462,6 +479,7 @@ def test_backup_states_its_limits(part: DataPart, app: dict[str, Any], tmp_path:
         part.preview()
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(
     ("answer", "error"),
     [("exit 1", "has exited"), ("echo 'disk 9 8 1'", r"may need 1\.0 MB, and Docker's disk has 1\.0 kB free")],
@@ -492,6 +510,7 @@ def test_scratch_server_is_removed_after_a_failure(
     assert "-e MYSQL_ROOT_PASSWORD mysql:5.7.13" in options
 
 
+@pytest.mark.long(part="variants")
 def test_an_ended_task_that_is_still_listed_does_not_write(
     part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path
 ) -> None:

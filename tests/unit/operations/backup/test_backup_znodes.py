@@ -141,6 +141,7 @@ def test_data_and_acls_return_and_the_tasks_that_die_are_named(
     assert not zookeeper.exists("/marathon/state/passing")
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize("change", ["data", "child", "deletion", "acl", "there and back"])
 def test_any_change_during_the_walk_is_detected(zookeeper: KazooClient, change: str) -> None:
     walk, task = ZnodeTree(zookeeper, "/marathon").read(), f"/marathon/state/task:{LISTED}"
@@ -160,6 +161,7 @@ def test_any_change_during_the_walk_is_detected(zookeeper: KazooClient, change: 
         list(walk)
 
 
+@pytest.mark.long(part="variants")
 def test_an_acl_that_is_hidden_is_not_saved(zookeeper: KazooClient) -> None:
     acl = [*READ_ACL_UNSAFE, make_acl("digest", "marathon:aGFzaA==", all=True)]
     zookeeper.create("/marathon/state/protected", acl=acl)
@@ -167,6 +169,7 @@ def test_an_acl_that_is_hidden_is_not_saved(zookeeper: KazooClient) -> None:
         list(ZnodeTree(zookeeper, "/marathon").read())
 
 
+@pytest.mark.long(part="variants")
 def test_a_deployment_during_each_walk_fails_the_part(
     zookeeper: KazooClient, part: MarathonZnodes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -229,6 +232,7 @@ def test_the_order_is_that_of_released_backups_whatever_is_ephemeral(zookeeper: 
     assert digest == "20ceba46de41bb24b44a1752df76916bf7a6e99f3031a4fa283966afa13d10cf"
 
 
+@pytest.mark.long(part="variants")
 def test_large_and_protected_znodes_need_the_identity_of_the_session(zookeeper: KazooClient, port: int) -> None:
     acl = make_digest_acl("marathon", "not-a-real-one", all=True)
     large = SavedZnode("/größer", bytes(range(256)) * 3900, ((acl.perms, *acl.id),))
@@ -243,6 +247,7 @@ def test_large_and_protected_znodes_need_the_identity_of_the_session(zookeeper: 
             tree.clear()
 
 
+@pytest.mark.long(part="variants")
 def test_a_connection_that_ends_during_the_walk_fails_it(zookeeper: KazooClient, port: int) -> None:
     connections: list[socket.socket] = []
 
@@ -257,6 +262,7 @@ def test_a_connection_that_ends_during_the_walk_fails_it(zookeeper: KazooClient,
         list(walk)
 
 
+@pytest.mark.long(part="variants")
 def test_a_silent_member_is_not_awaited_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(znode_pipeline, "SILENCE", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -265,6 +271,7 @@ def test_a_silent_member_is_not_awaited_for_ever(monkeypatch: pytest.MonkeyPatch
             list(ZnodeTree(client, "/marathon").read())
 
 
+@pytest.mark.long(part="variants")
 def test_members_that_grant_no_session_are_passed_over(zookeeper: KazooClient, port: int) -> None:
     with socket.create_server(("127.0.0.1", 0)) as without_quorum, socket.socket() as down:
         down.bind(("127.0.0.1", 0))
@@ -277,6 +284,7 @@ def test_members_that_grant_no_session_are_passed_over(zookeeper: KazooClient, p
         closer.join()
 
 
+@pytest.mark.long(part="variants")
 def test_the_answers_to_pings_are_not_taken_for_others(zookeeper: KazooClient) -> None:
     with ZnodePipeline.beside(zookeeper) as pipeline:
         pipeline._ping_interval = -1
@@ -285,6 +293,7 @@ def test_the_answers_to_pings_are_not_taken_for_others(zookeeper: KazooClient) -
             assert [stat.numChildren for stat in stats] == [2, 0]
 
 
+@pytest.mark.long(part="variants")
 def test_a_backup_without_the_state_says_so_and_deletes_none(
     zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -297,6 +306,7 @@ def test_a_backup_without_the_state_says_so_and_deletes_none(
         part.plan(backup)
 
 
+@pytest.mark.long(part="variants")
 def test_a_deployment_without_apps_counts(part: MarathonZnodes, monkeypatch: pytest.MonkeyPatch) -> None:
     marathon = SimpleNamespace(deployments=lambda: [{"id": "d1", "affectedApps": [], "affectedPods": ["/pod"]}])
     monkeypatch.setattr(znodes, "listening", lambda *_: Presence.PRESENT)
@@ -305,6 +315,7 @@ def test_a_deployment_without_apps_counts(part: MarathonZnodes, monkeypatch: pyt
     assert (outcome.holds, outcome.text) == (False, "Marathon is deploying d1")
 
 
+@pytest.mark.long(part="variants")
 def test_an_error_that_kazoo_does_not_know_is_one_of_zookeeper() -> None:
     near, far = socket.socketpair()
     client = routed_kazoo.KazooClient("127.0.0.1:1", connect=lambda timeout: near)
@@ -377,6 +388,7 @@ def test_a_state_that_changes_after_it_was_saved_is_another_difference(
     assert len(diffs) == 2
 
 
+@pytest.mark.long(part="variants")
 def test_a_rerun_lifts_the_block_from_a_whole_state(
     zookeeper: KazooClient, part: MarathonZnodes, unit: SimpleNamespace, tmp_path: Path
 ) -> None:
@@ -400,6 +412,7 @@ def test_an_instance_that_starts_before_the_block_ends_the_restore(
     assert not unit.is_blocked
 
 
+@pytest.mark.long(part="variants")
 def test_chapter_4_plans_no_start_of_a_blocked_unit(part: MarathonZnodes) -> None:
     service = steps.service(part.site, part.site.hosts[0])
     host = ModelHost().unit("marathon")
@@ -408,6 +421,7 @@ def test_chapter_4_plans_no_start_of_a_blocked_unit(part: MarathonZnodes) -> Non
         host.write(restore_guard.DROP_IN, "").plan(service)
 
 
+@pytest.mark.long(part="variants")
 def test_a_state_without_apps_and_tasks_is_empty(zookeeper: KazooClient, part: MarathonZnodes, tmp_path: Path) -> None:
     assert "empty" not in saved(part, tmp_path).manifest.parts["znodes"]
     zookeeper.delete(f"/marathon/state/task:{LISTED}")
@@ -415,6 +429,7 @@ def test_a_state_without_apps_and_tasks_is_empty(zookeeper: KazooClient, part: M
     assert summary["holds"] == summary["empty"] == ["znodes"]
 
 
+@pytest.mark.long(part="variants")
 def test_unreadable_znodes_are_replaced_unless_they_cannot_be_deleted(
     zookeeper: KazooClient, part: MarathonZnodes, mesos: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -433,12 +448,14 @@ def test_unreadable_znodes_are_replaced_unless_they_cannot_be_deleted(
     assert part.compare(backup) == ()
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.parametrize(("length", "is_refused"), [(1_040_000, False), (1_050_000, True)])
 def test_a_znode_above_the_limit_is_found_by_reading(zookeeper: KazooClient, length: int, is_refused: bool) -> None:
     large = SavedZnode("/large", bytes(length), ((31, "world", "anyone"),))
     assert bool(ZnodeTree(zookeeper, "/marathon").refused_size([large])) is is_refused
 
 
+@pytest.mark.long(part="variants")
 @needs_program("ss")
 def test_a_proof_has_three_results_and_the_limit_of_the_member(
     fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -21,7 +21,7 @@ from runbook.steps import Package
 from tests.support.hosts.local import ME, MY_GROUP, LocalHost
 from tests.support.needs import needs_program
 
-pytestmark = needs_program("rpm", "rpmbuild").marks
+pytestmark = [pytest.mark.long(part="variants"), *needs_program("rpm", "rpmbuild").marks]
 
 SPEC = """\
 Name: {name}
