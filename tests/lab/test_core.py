@@ -135,7 +135,7 @@ def test_openssh_takes_a_password_and_gets_a_wrong_one_once(
     lab: Lab, ask: Ask, make_site: MakeSite, operator: dict[str, str], tmp_path: Path, method: str
 ) -> None:
     node, wrong = lab.nodes[0], tmp_path / "wrong"
-    wrong.write_text("not-the-password")
+    wrong.write_text(f"not-the-password-{method}")  # this process does not send one again that the host has refused
     wrong.chmod(0o600)
     allowed = "-o PasswordAuthentication=yes -o KbdInteractiveAuthentication=yes -o UsePAM=yes"
     files = f"-o PidFile={PLACE}/pid -E {PLACE}/log"
@@ -205,6 +205,7 @@ def test_packages_are_replaced_by_other_versions(lab: Lab, ask: Ask, make_site: 
     assert "runbook-rehearsal-9.9-1" in failed.value.message
 
 
+@pytest.mark.long(part="chapters")
 def test_a_service_restarts_only_for_newer_files(lab: Lab, ask: Ask, make_site: MakeSite) -> None:
     node, name = lab.nodes[0], "runbook-rehearsal"
 

@@ -82,6 +82,7 @@ NOT_SENT = {
     "check() {": "checks an exported volume, in a container",
     "tar -x\0f ": "prepares an exported sandbox, in a container",
     "[ -e \0 ] || mkdir -p ": "prepares an exported sandbox, in a container",
+    "if it is one, change it; then ": "the hint for a guessed secret",
     "[`;&|": "a regular expression",
     "re_match(": "a regular expression",
     "(?m)^(/.*)$(?:": "a regular expression",
