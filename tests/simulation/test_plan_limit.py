@@ -47,6 +47,8 @@ UNDISTURBED = {
         Command("restore"),
     ),
 }
+DEAR = ("more members", "fewer members", "more masters", "another host")
+"""The cases that take longest."""
 
 
 @pytest.fixture(autouse=True)
@@ -71,7 +73,10 @@ def unplanned(simulation: Simulation) -> list[dict[str, str]]:
 
 
 @pytest.mark.parametrize("has_marks", [True, False], ids=["today", "0.4.0"])
-@pytest.mark.parametrize("name", UNDISTURBED)
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.long(part="variants") if name in DEAR else ()) for name in UNDISTURBED],
+)
 def test_a_plan_applies_in_one_go(name: str, has_marks: bool) -> None:
     simulation, apply = planned(*UNDISTURBED[name])
     if not has_marks:

@@ -198,7 +198,11 @@ def _failing() -> Iterator[None]:
 
 
 @pytest.mark.parametrize(
-    "subject", [pytest.param(subject, marks=pytest.mark.slow if subject in DEAR else ()) for subject in SCENARIOS]
+    "subject",
+    [
+        pytest.param(subject, marks=pytest.mark.long(part="variants") if subject in DEAR else ())
+        for subject in SCENARIOS
+    ],
 )
 def test_no_scenario_violates_an_invariant(subject: str) -> None:
     counts: Counter[str] = Counter()

@@ -115,12 +115,20 @@ def outcome_after_shutdown(directory, code, command=KERNEL):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("ending", ["", END_BY_BUTTON, INTERRUPTED_END], ids=["open", "ending", "interrupted"])
+@pytest.mark.parametrize(
+    "ending",
+    [
+        pytest.param("", id="open"),
+        pytest.param(END_BY_BUTTON, id="ending", marks=pytest.mark.long(part="variants")),
+        pytest.param(INTERRUPTED_END, id="interrupted", marks=pytest.mark.long(part="variants")),
+    ],
+)
 def test_a_running_action_is_completed(tmp_path, ending):
     assert outcome_after_shutdown(tmp_path, f"page.session.start(Slow())\n{ending}") == "ok"
     assert (tmp_path / "completed").exists()
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_another_kernel_can_print_while_it_closes_the_record(tmp_path):
     assert outcome_after_shutdown(tmp_path, PIPES_COLLECTED_AT_EXIT, FOREIGN) == "ok"

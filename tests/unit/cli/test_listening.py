@@ -130,7 +130,13 @@ def test_the_table_has_tls_beyond_loopback() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", STARTED)
+@pytest.mark.parametrize(
+    "command",
+    [
+        pytest.param(name, marks=() if name in ("console", "rollout") else pytest.mark.long(part="variants"))
+        for name in STARTED
+    ],
+)
 def test_a_command_listens_as_documented(observe: Observe, command: str) -> None:
     observed = observe(command)
     expected = sorted(f"tcp {where.replace('OWN', OWN)}" for where, _ in documented(command))
@@ -143,6 +149,7 @@ def test_a_command_listens_as_documented(observe: Observe, command: str) -> None
         assert command in ALIKE, "the command printed no address"
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "exposed"),

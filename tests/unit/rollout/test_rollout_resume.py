@@ -62,7 +62,13 @@ def events(directory: Path) -> list[tuple[str, str]]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("killed", ["rollout", "kernel", "rollout and kernel"])
+@pytest.mark.parametrize(
+    "killed",
+    [
+        "rollout and kernel",
+        *(pytest.param(killed, marks=pytest.mark.long(part="variants")) for killed in ("rollout", "kernel")),
+    ],
+)
 def test_killed_rollout_is_resumed(tmp_path: Path, killed: str) -> None:
     Path("order").write_text(killed)
     program = "from runbook.cli import main; main()"
