@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from runbook.facts.fact import Fact
+from runbook.remote.engine import host_note
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.site import HostParameters
 
 
 def fetch_reads(hosts: Hosts, reads: Callable[[HostParameters], Iterable[object]]) -> None:
-    """Fetch the facts among the `reads` of each host, and those of the steps there. Scripts are left out."""
+    """Fetch the facts among the `reads` of each host, those of the steps there, and its note. Scripts are left out."""
     members = {member.name: member for member in hosts}
-    hosts.examine(lambda host: host.load(_facts_of(reads(members[host.name]))))
+    hosts.examine(lambda host: host.load([host_note.fact(), *_facts_of(reads(members[host.name]))]))
 
 
 def _facts_of(reads: Iterable[object]) -> Iterator[Fact[object]]:
