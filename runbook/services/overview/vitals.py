@@ -16,6 +16,7 @@ from runbook.causes import ClusterReading
 from runbook.causes.areas import only_runs_tasks
 from runbook.causes.diagnosis import WORKERS_EXAMINED
 from runbook.errors import RunbookError
+from runbook.facts import FactUnknown
 from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
 from runbook.remote.engine import host_note
@@ -62,7 +63,13 @@ class Vitals:
             faults, gaps = examine(cluster, suspects)
             not_seen += [gap.summary for gap in gaps]
         read = [name for name in names if name not in failures]
-        return cls(faults, read, not_seen, [text for name in read for text in _unfinished(cluster, name)])
+        unfinished: list[str] = []
+        for name in read:
+            try:
+                unfinished += _unfinished(cluster, name)
+            except FactUnknown as error:
+                not_seen.append(f"unfinished changes of {name}: {mask(error.cause)}")
+        return cls(faults, read, not_seen, unfinished)
 
     def added_to(self, parts: Sequence[PartStatus]) -> tuple[PartStatus, ...]:
         """Return the rows of the services with their faults, and one for the hosts if any was read.
@@ -93,8 +100,11 @@ class Vitals:
 
 
 def _unfinished(cluster: ClusterReading, name: str) -> list[str]:
+    """Describe the open changes of a host, or why its note cannot be trusted. Raises FactUnknown."""
     try:
         state = host_note.read(cluster.host(name))
+    except FactUnknown:
+        raise
     except RunbookError as error:
         return [f"{name}: {mask(error.message)}"]
     return [f"unfinished on {name}: {text}" for text in state.unfinished()] if state else []
