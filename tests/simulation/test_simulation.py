@@ -39,6 +39,13 @@ SCENARIOS = {
 DEAR = ("2", "3", "23")
 """The subjects whose scenarios take longest. `123` has their chapters too."""
 FOUND = {
+    "a member that came back late does not go before one that is stopped": (
+        Setup("1", Parameters(), bare=True),
+        Edit("sync_limit", 6),
+        Incident("slow", "node1", number=100),
+        Command(),
+        Edit("sync_limit", 7),
+    ),
     "the masters grow although one has the new quorum already, and needs another restart": (
         Setup("2", Parameters()),
         Edit("masters", "12345"),

@@ -69,8 +69,9 @@ class RollingChange:
             self._change(host, earlier)
 
     def _was_interrupted(self, host: HostParameters) -> bool:
-        """Return whether a host is in the middle of its turn. It comes first: the others may depend on its daemon."""
-        return any(restart.has_begun for restart in self.restarts.open_on(self.runs[host.name]))
+        """Return whether a host has not come back from its turn. It comes first: the others may wait for its daemon."""
+        has_begun = any(restart.has_begun for restart in self.restarts.open_on(self.runs[host.name]))
+        return has_begun and not self.restarts.health.holds_on(host.name)
 
     def _change(self, host: HostParameters, earlier: Sequence[HostParameters]) -> None:
         run = self.runs[host.name]
