@@ -131,3 +131,12 @@ def test_a_new_apply_restarts_the_daemon_whose_rollback_a_guard_has_refused(chap
     simulation.play(replace(edit, value=getattr(Parameters(), edit.name)))
     assert simulation.run(Command())
     assert not list(Parameters().differences(simulation.cluster, chapter))
+
+
+def test_a_rollback_leaves_what_an_earlier_run_has_written_for_no_daemon() -> None:
+    simulation = Simulation(Setup("1", Parameters(), bare=True), Counter())
+    simulation.play(Command())
+    before = _files(simulation.cluster)
+    simulation.play(EDITS["1"][0])
+    assert not simulation.run(Command())
+    assert _files(simulation.cluster) == before

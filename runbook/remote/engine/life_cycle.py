@@ -135,7 +135,8 @@ class HostUndo:
         if not (earlier or writes or (daemon.instance and (change.keeps_former or irreversible))):
             return self
         # A shared file that this host did not need was not changed for the daemon, but repaired on other hosts.
-        shared = tuple(path for path in restart.former.shared if any(path in write.paths for write in self.writes))
+        written = {path for write in self.revocable(restart.record) for path in write.paths}
+        shared = tuple(path for path in restart.former.shared if path in written)
         former = replace(restart.former, shared=shared)
         return self.with_restart(replace(restart, former=former, irreversible=irreversible, has_begun=True))
 
@@ -189,6 +190,10 @@ class HostUndo:
                 state = "was not restarted"
             files = f"; new files: {paths}" if paths else ""
             yield f"{restart.label} {state}{files} (record {restart.record or 'unknown'})"
+
+    def revocable(self, record: str) -> list[UnprovedWrite]:
+        """Return the writes that a run may take back: its own, and those for an open restart."""
+        return [write for write in self.writes if write.record in ("", record) or self._is_awaited(write)]
 
     def _is_awaited(self, write: UnprovedWrite) -> bool:
         return any(restart.former.reads(write.paths) for restart in self.restarts)
