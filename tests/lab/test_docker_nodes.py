@@ -122,6 +122,7 @@ def node(lab: Lab, ask: Ask) -> Iterator[Node]:
     ask(node, f"docker rm -fv shop shop.replaced 2>/dev/null; rm -rf {DATA} /run/docker-arguments; true")
 
 
+@pytest.mark.long(part="chapters")
 @pytest.mark.failing_start
 def test_a_container_is_created_started_and_replaced(
     site: Site, node: Node, ask: Ask, emitted: list[events.Event]

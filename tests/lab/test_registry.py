@@ -241,6 +241,7 @@ def test_tls_with_a_user_is_set_up_and_removed(
 # Content
 
 
+@pytest.mark.long(part="chapters")
 def test_garbage_is_collected_after_an_approval(open_chapter: Open, lab: Lab, ask: Ask, address: str) -> None:
     """An image under two tags is deleted; the registry keeps its layer until garbage is collected."""
     node, name = lab.nodes[0], f"{address}/team/app"

@@ -239,6 +239,7 @@ def test_mesos_moves_to_another_znode_once_all_its_daemons_are_stopped() -> None
     assert simulation.cluster.znodes_in_use() == {"/other"}
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", DEFECTS)
 def test_search_finds_a_defect_that_is_put_back(name: str) -> None:
