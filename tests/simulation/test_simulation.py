@@ -198,7 +198,11 @@ def _failing() -> Iterator[None]:
 
 
 @pytest.mark.parametrize(
-    "subject", [pytest.param(subject, marks=pytest.mark.slow if subject in DEAR else ()) for subject in SCENARIOS]
+    "subject",
+    [
+        pytest.param(subject, marks=pytest.mark.long(part="variants") if subject in DEAR else ())
+        for subject in SCENARIOS
+    ],
 )
 def test_no_scenario_violates_an_invariant(subject: str) -> None:
     counts: Counter[str] = Counter()
@@ -235,6 +239,7 @@ def test_mesos_moves_to_another_znode_once_all_its_daemons_are_stopped() -> None
     assert simulation.cluster.znodes_in_use() == {"/other"}
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 @pytest.mark.parametrize("name", DEFECTS)
 def test_search_finds_a_defect_that_is_put_back(name: str) -> None:

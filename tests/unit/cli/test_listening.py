@@ -130,7 +130,13 @@ def test_the_table_has_tls_beyond_loopback() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", STARTED)
+@pytest.mark.parametrize(
+    "command",
+    [
+        pytest.param(name, marks=() if name in ("console", "rollout") else pytest.mark.long(part="variants"))
+        for name in STARTED
+    ],
+)
 def test_a_command_listens_as_documented(observe: Observe, command: str) -> None:
     observed = observe(command)
     expected = sorted(f"tcp {where.replace('OWN', OWN)}" for where, _ in documented(command))
@@ -143,6 +149,7 @@ def test_a_command_listens_as_documented(observe: Observe, command: str) -> None
         assert command in ALIKE, "the command printed no address"
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "exposed"),
@@ -159,6 +166,7 @@ def test_a_dask_worker_with_an_unprotected_port_gets_no_site(observe: Observe, o
     assert "stop it and use `runbook fleet worker`" in output
 
 
+@pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_a_dask_worker_that_follows_the_hint_is_used(observe: Observe) -> None:
     observed = observe("dask worker tcp://127.0.0.1:8786 --host 127.0.0.1 --dashboard-address 127.0.0.1:0")
