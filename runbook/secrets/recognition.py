@@ -22,7 +22,7 @@ _OPAQUE = re.compile(
 _OPTION = re.compile(r"""(?<!\S)(-[\w.-]+)=([^\s'"]+)""")
 _DOTTED_NAME = re.compile(r"\.(?=key|digest)", re.IGNORECASE)
 _DEEPEST = 100
-_ORDINARY = re.compile(r"[0-9.]+|(?:[a-z]++[-_./])*+[a-z0-9]*")
+_ORDINARY = re.compile(r"[0-9.]+|(?>[a-z]++[-_./])*+[a-z0-9]*")
 """A number, an address, or a name such as `shop-k8s`."""
 
 
