@@ -62,9 +62,10 @@ def test_only_the_core_creates_pieces() -> None:
     assert calls("Piece") == {
         "_released.queries.probe_pieces",
         "remote.engine.fetching._piece",
-        "remote.engine.run.HostRun._pieces",
+        "remote.engine.host_note.writing",
         "remote.engine.run.HostRun.run_script",
-        "remote.engine.run._StepRun.probe",
+        "remote.engine.step_run.StepRun.pieces",
+        "remote.engine.step_run.StepRun.probe",
         "remote.hosts.Hosts.run.run_on",
         "remote.ssh.relay._run",
         "remote.ssh.session.SshSession._sha256_of",
