@@ -324,7 +324,7 @@ def test_a_new_run_names_the_change_that_was_killed_and_takes_it_back(shop: Shop
     shop.begin_anew()
     with pytest.raises(ApplyFailed, match="runs again, and is well"):
         shop.roll("exits")
-    assert any(text.startswith("unfinished change on node1: service shop") for text in shop.notes())
+    assert any(text.startswith("unfinished change on node1, when this apply began: ") for text in shop.notes())
     assert (shop.files(), shop.running("node1")) == (files, "good")
 
 

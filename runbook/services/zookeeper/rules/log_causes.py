@@ -84,8 +84,8 @@ MYID_MISSING = _logged(
 _UNRESOLVED = _logged(
     "name-unresolved",
     r"Address unresolved|UnknownHostException|<unresolved>|UnresolvedAddressException",
-    "a host name in a server line cannot be resolved",
-    "make each name in the server lines resolvable on this host (getent hosts NAME), then apply chapter 1",
+    "a host name in zoo.cfg cannot be resolved",
+    "make the names in the server lines and in clientPortAddress resolve (getent hosts NAME), then apply chapter 1",
     source="recorded from ZooKeeper 3.8.0: unresolved.log",
 )
 TOO_MANY_CONNECTIONS = _logged(
