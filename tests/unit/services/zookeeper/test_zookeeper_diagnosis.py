@@ -519,7 +519,7 @@ def test_the_complaints_are_the_warnings_since_the_last_start(tmp_path: Path) ->
             "the leader's history is older than its own",
             "do not remove its data",
         ),
-        ("unresolved", "a host name in a server line cannot be resolved", "getent hosts NAME"),
+        ("unresolved", "a host name in zoo.cfg cannot be resolved", "getent hosts NAME"),
     ],
 )
 def test_a_running_member_that_does_not_serve(
