@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from runbook.remote.engine import host_note
+from runbook.remote.engine import host_note, untried
 from runbook.remote.engine.restarts import CallRestarts
 from runbook.remote.engine.rollback import Rollback, RollbackReport
 from runbook.remote.engine.undo_log import UndoLog
@@ -111,6 +111,7 @@ def nothing_is_taken_back(patch: pytest.MonkeyPatch) -> None:
 
 def other_hosts_keep_the_value(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Rollback, "spare_others", lambda rollback: True)
+    patch.setattr(untried, "take_back", lambda *arguments: None)
 
 
 def a_kill_loses_the_way_back(patch: pytest.MonkeyPatch) -> None:
