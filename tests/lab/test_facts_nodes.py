@@ -20,7 +20,7 @@ from runbook.facts import HostFacts, Unknown
 from runbook.facts.cache import FactCache
 from runbook.facts.fact import AnyFact
 from runbook.remote import checks
-from runbook.remote.engine.run import _StepRun
+from runbook.remote.engine.step_run import StepRun
 from runbook.site import Site
 from tests.support.lab.chapters import NOTEBOOKS, Journal, Operate, at_once, recording
 
@@ -47,7 +47,7 @@ class Fault:
         self.unconcerned: set[str] = set()
         self._kind, self._reads, self._counting = kind, 0, threading.Lock()
         self._of_thread = threading.local()
-        answer, plan, outcome_of = HostFacts.__getitem__, _StepRun.plan, checks._outcome_of
+        answer, plan, outcome_of = HostFacts.__getitem__, StepRun.plan, checks._outcome_of
 
         def answering(host: HostFacts, fact: AnyFact) -> Any:
             self.asked.add(type(fact))
@@ -58,7 +58,7 @@ class Fault:
                 self._reads += 1
             return Unknown("out of luck")
 
-        def planning(run: _StepRun, *arguments: Any) -> Any:
+        def planning(run: StepRun, *arguments: Any) -> Any:
             self._of_thread.has_read = False
             change = plan(run, *arguments)
             if change is None and self._of_thread.has_read:
@@ -73,7 +73,7 @@ class Fault:
             return outcome
 
         patch.setattr(HostFacts, "__getitem__", answering)
-        patch.setattr(_StepRun, "plan", planning)
+        patch.setattr(StepRun, "plan", planning)
         patch.setattr(checks, "_outcome_of", judging)
 
 
