@@ -382,9 +382,18 @@ def _interrupt() -> None:
     os.kill(os.getpid(), signal.SIGINT)
 
 
+@pytest.fixture
+def in_the_foreground() -> Iterator[None]:
+    """A process that a shell has started in the background ignores SIGINT."""
+    former = signal.signal(signal.SIGINT, signal.default_int_handler)
+    yield
+    signal.signal(signal.SIGINT, former)
+
+
 @pytest.mark.parametrize(
     ("content", "error", "running"), [("new", KeyboardInterrupt, "new"), ("exits", ApplyFailed, "good")]
 )
+@pytest.mark.usefixtures("in_the_foreground")
 def test_ctrl_c_lets_a_restart_end_with_its_rollback_and_begins_no_other(
     shop: Shop, content: str, error: type[BaseException], running: str
 ) -> None:
