@@ -17,19 +17,21 @@ Printed = Fetched | Unknown | Callable[[FactBatch], Fetched]
 CENTOS7 = PAYLOADS / "centos7"
 
 
-def printing(outputs: Mapping[type, Printed] | Unknown) -> HostFacts:
+def printing(outputs: Mapping[type, Printed] | Unknown, name: str = "") -> HostFacts:
     """Return a reading of a host on which the script of each class of facts has this result."""
 
     def run(batch: FactBatch) -> Fetched | Unknown:
         output = outputs if isinstance(outputs, Unknown) else outputs[batch.kind]
         return output(batch) if callable(output) else output
 
-    return HostFacts(lambda batches: {batch: run(batch) for batch in batches})
+    return HostFacts(lambda batches: {batch: run(batch) for batch in batches}, name)
 
 
 def on_hosts(patch: pytest.MonkeyPatch, outputs: Callable[[str], Mapping[type, Printed] | Unknown]) -> None:
     """Let `Hosts.ask` and `Hosts.examine` find these outputs, by the name of the host."""
-    patch.setattr("runbook.remote.hosts.host_facts", lambda session, mode: printing(outputs(session.name)))
+    patch.setattr(
+        "runbook.remote.hosts.host_facts", lambda session, mode: printing(outputs(session.name), session.name)
+    )
 
 
 def unit_shown(active: str, load: str = "loaded") -> Fetched:

@@ -7,7 +7,7 @@ import pytest
 
 from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import FormerSetting
-from runbook.services.common.daemon.reverting import OPAQUE, Comparison
+from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.site import Site
@@ -18,7 +18,7 @@ FORMAT_1 = Path(__file__).parents[3] / "payloads" / "host-notes" / "format-1.jso
 
 
 def comparison(known, declared, current):
-    result = Comparison()
+    result = RevertDecision()
     result.add_declared(known, declared, current, ["unloaded"], "now")
     result.add_removed({name: known[name] for name in known.keys() - declared}, current, (), reverts=True)
     return result

@@ -9,13 +9,14 @@ import pytest
 
 from runbook.facts.containers import RunningContainers
 from runbook.facts.fact import Fetched
+from runbook.facts.files import FileText
 from runbook.remote.checks import CheckResult
 from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Status, Verdict
 from runbook.services.docker.chapter import DockerHosts
 from tests.support.doubles.marathon import marathon_site
 from tests.support.doubles.marathon import parameters as fake_parameters
-from tests.support.models.given_facts import on_hosts
+from tests.support.models.given_facts import files_shown, on_hosts
 from tests.support.running.opening import opener
 
 Open = Callable[..., DockerHosts]
@@ -37,7 +38,7 @@ marathon: {http_port: 5}
 def open_chapter(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Open:
     """Opens the chapter on the text of a parameter file. No host runs a container, and nothing is polled."""
     monkeypatch.setattr(Hosts, "run", lambda self, *_, **__: {host.name: Output("", "", 0) for host in self})
-    on_hosts(monkeypatch, lambda host: {RunningContainers: Fetched(0, "CONTAINER ID\n")})
+    on_hosts(monkeypatch, lambda host: {RunningContainers: Fetched(0, "CONTAINER ID\n"), FileText: files_shown({})})
     monkeypatch.setattr("runbook.remote.checks.poll", lambda ask, **_: ask())
     monkeypatch.setattr(DockerHosts, "areas", ())  # these hosts have no facts for the rules
     return opener(DockerHosts, working_directory)
