@@ -43,6 +43,8 @@ def secret_references(site: Site) -> Iterator[SecretReference]:
 def _texts(data: object) -> Iterator[str]:
     if isinstance(data, str):
         yield data
-    elif isinstance(data, dict | list):
-        for item in data.values() if isinstance(data, dict) else data:
+    elif isinstance(data, dict):
+        yield from _texts(list(data.values()))
+    elif isinstance(data, list):
+        for item in data:
             yield from _texts(item)

@@ -73,7 +73,7 @@ class Incident:
     | kind | effect |
     | --- | --- |
     | `kill` | the daemon on the host ends |
-    | `revive` | somebody starts it, if its files allow that |
+    | `revive` | an administrator starts it, if its files are valid |
     | `timeout`, `cut` | it works, but does not answer the operator's machine |
     | `strand` | the daemon of this kind that started last times out, and another one that does not lead ends |
     | `spoil` | after its next start it runs, but does not take part |

@@ -80,7 +80,9 @@ class StepRun:
         if self.error is not None:
             raise self.error
         change = plan_step(self.step, self.facts, touched)
-        for upload in change.uploads if change else ():
+        if change is None:
+            return None
+        for upload in change.uploads:
             artifact_size(upload)
         return change
 

@@ -81,7 +81,7 @@ FAILED = made(PLANNED, is_complete=False)
 @pytest.mark.parametrize(
     ("effects", "diff", "if_certain", "if_uncertain"),
     [
-        pytest.param([], "-9\n+3", False, False, id="somebody has edited it"),
+        pytest.param([], "-9\n+3", False, False, id="edited by hand"),
         pytest.param([], "+9", False, True, id="it only creates"),
         pytest.param([made(EARLIER)], "-2\n+3", True, True, id="a planned change left this state"),
         pytest.param([made(EARLIER)], "-9\n+3", True, True, id="same aim after a change of what it reads"),
