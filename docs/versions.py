@@ -15,18 +15,13 @@ _TEXT = """\
 
 # Supported versions
 
-`runbook check` compares this table with the versions in the parameters, with those on the hosts, and with the newest
-Docker of a repository. The steps that install a package or start an image refuse the same. To change a version, see
-[Upgrade](../how-to/upgrade.md).
+The table lists the versions that the runbook supports. [Upgrade](../how-to/upgrade.md) explains how to change a
+version, and [how versions are checked](../how-to/upgrade.md#how-versions-are-checked).
 
 {supported}
 
-*Ran for real*: the named release ran under the runbook. *Source read*: the code was only compared with the program's
-source and documentation. [The document's stack](tested.md#the-documents-stack) names the builds and the trials.
-
-`check` warns of a version whose source was only read, and of other releases of MariaDB.
-It reads the version of an image from its tag.
-Clusterd, the fork of Mesos, is refused.
+*Ran for real* means that the runbook was tested with the release named under details. *Source read* means that the
+runbook's code was only compared with the program's source code and documentation.
 
 ## Combinations that are refused
 
@@ -40,9 +35,8 @@ A slave is also refused if {cgroup.cause}: {cgroup.hint}.
 
 ## Storage drivers of Docker
 
-A change to a version of Docker that does not continue with the host's driver is refused.
-So is a change to 23 on `aufs` or `overlay`, unless `storage-driver` names it: Docker would not start.
-Nor does 23 or later start with `overlay` or `overlay2` on XFS with `ftype=0`, which CentOS 7.2 creates.
+The table lists the Docker versions that can keep using the data of each storage driver. The runbook
+[refuses a Docker version](../how-to/upgrade.md#storage-drivers) that cannot use the host's storage.
 
 {drivers}
 """
