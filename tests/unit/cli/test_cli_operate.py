@@ -193,7 +193,7 @@ def test_json_is_all_of_standard_output() -> None:
     assert data["results"][1]["rows"][0]["severity"] == "problem"
     assert "1 Shelves: ok" in result.stderr
     assert Path("notified").exists()
-    documented = (NOTEBOOKS.parent / "docs/reference/commands.md").read_text()
+    documented = (NOTEBOOKS.parent / "docs/how-to/scripting.md").read_text()
     assert [key for key in data if f"`{key}`" not in documented] == []
 
 
