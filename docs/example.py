@@ -32,7 +32,7 @@ PRIVATE = re.compile(r"(?<![\w/.-])/(?:home|root|work|Users|var/tmp)/[\w.-]+|sit
 PAGE = """\
 # An example record
 
-The record of a first rollout of the [lab](../../docs/how-to/use-the-lab.md), on three new nodes.
+The record of a first rollout of the [lab](../../docs/tutorial.md#rehearse-on-the-lab), on three new nodes.
 Its Mesos, Marathon and registry web UI are doubles.
 `make example` recreates the lab's nodes, and writes the record and this page again.
 

@@ -24,7 +24,8 @@ from tests.support.paths import CHECKOUT
 pytestmark = pytest.mark.long(part="guides")
 
 TUTORIAL = (CHECKOUT / "docs" / "tutorial.md").read_text(encoding="utf-8")
-BLOCKS = [block.splitlines() for block in re.findall(r"(?ms)^```sh\n(.*?)^```", TUTORIAL)]
+NUMBERED_STEPS = TUTORIAL.partition("\n## Rehearse on the lab\n")[0]
+BLOCKS = [block.splitlines() for block in re.findall(r"(?ms)^```sh\n(.*?)^```", NUMBERED_STEPS)]
 SILENCE = 600
 """Seconds for which a command may print nothing."""
 
