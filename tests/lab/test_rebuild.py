@@ -80,7 +80,7 @@ def moved(text: str, new: Mapping[str, str]) -> str:
 
 
 def new_parameters(old: Path, new: Mapping[str, str]) -> Path:
-    """Write a parameter file beside that of an unpacked bundle, following docs/how-to/closed-network.md."""
+    """Write a parameter file beside that of an unpacked bundle, following docs/how-to/own-hosts.md."""
     parameters = yaml.safe_load(moved(old.read_text(), new))
     old.with_name("known_hosts").write_text(moved(Path(parameters["ssh"]["known_hosts"]).read_text(), new))
     parameters["ssh"]["known_hosts"] = "known_hosts"
