@@ -31,7 +31,7 @@ def test_no_id_is_removed_or_renamed() -> None:
 
 def test_every_finding_of_the_daily_check_has_a_documented_id() -> None:
     """Those of rules have the id of their cause. This covers the other sections."""
-    documented = (ROOT / "docs/reference/status.md").read_text()
+    documented = (ROOT / "docs/how-to/check-a-cluster.md").read_text()
     for file in (ROOT / "runbook/operations/cluster_check").glob("*.py"):
         for call in ast.walk(ast.parse(file.read_text())):
             if isinstance(call, ast.Call) and ast.unparse(call.func) == "Finding":
