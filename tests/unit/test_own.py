@@ -54,16 +54,16 @@ def begin(kind: str, name: str, home: Path) -> Path:
 @pytest.mark.long(part="variants")
 @pytest.mark.slow
 def test_guides_work(fleet: Fleet) -> None:
-    guide, home = DOCS / "how-to/add-a-chapter.md", fleet["node1"].home
+    guide, home = DOCS / "how-to/add-a-step.md", fleet["node1"].home
     (home / "swappiness").write_text("60\n")
     write_program(home / "bin", "sysctl", 'case $1 in (-n) cat swappiness;; (*) echo "${3#*=}" > swappiness;; esac')
     start, apply, operation = (block.splitlines() for block in blocks(guide, "sh"))
     for command in start:
         run(command)
     (home / "vm").symlink_to(home)
-    step = blocks(DOCS / "how-to/add-a-step.md", "python")[0]
+    step, chapter, *_ = blocks(guide, "python")
     Path("own/kernel.py").write_text(step.replace("/proc/sys", str(home)))
-    Path("own/tuning.py").write_text(blocks(guide, "python")[0] + STATE_AT_HOME)
+    Path("own/tuning.py").write_text(chapter + STATE_AT_HOME)
     write_site(fleet, SITE, blocks(guide, "yaml")[0])
     _, verified = (run(command) for command in apply)
     assert (home / "swappiness").read_text() == "1\n"

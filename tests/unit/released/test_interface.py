@@ -21,14 +21,15 @@ from tests.support.hosts.local import write_program
 from tests.support.hosts.loopback import Fleet
 from tests.support.running.own_directory import DOCS, blocks, write_site
 
-EXAMPLES = blocks(DOCS / "reference/interface.md", "python")
+EXAMPLES = blocks(DOCS / "how-to/add-a-step.md", "python")[2:]
+"""The examples of the public interface. tests/unit/test_own.py runs the step and the chapter before them."""
 
 
 @pytest.fixture
 def names() -> dict[str, Any]:
     """What the examples define."""
     defined: dict[str, Any] = {"__name__": __name__}
-    exec(compile("\n".join(EXAMPLES), "interface.md", "exec", dont_inherit=True), defined)
+    exec(compile("\n".join(EXAMPLES), "add-a-step.md", "exec", dont_inherit=True), defined)
     return defined
 
 
