@@ -104,6 +104,6 @@ def test_a_database_comes_back_from_the_copy_with_the_key_alone(lab: Lab, server
         new.run('test -z "$(ls -A)"; test ! -e /srv/backups; mkdir /root/told')
         new.put({"/root/backup.key": key})
         create_remote(new)
-        fetch, _, from_files, restore = guide.blocks("recover", "Restore without the workstation")
+        fetch, _, from_files, restore = guide.blocks("restore", "Restore without the workstation")
         new.run(fetch + from_files + restore)
     assert server.sql(ORDERS) == saved

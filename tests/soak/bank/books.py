@@ -13,7 +13,7 @@ from .schedule import TABLES
 
 ACCOUNTS = range(1, 21)
 STAGING, MARK = "runbook_restore_staging_", "runbook_restore_unfinished"
-"""The databases of a restore (docs/reference/backup-parts.md)."""
+"""The databases of a restore (docs/how-to/restore.md)."""
 
 _SCHEMA = (
     "CREATE DATABASE bank",

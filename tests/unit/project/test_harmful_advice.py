@@ -18,7 +18,7 @@ DOCS = PACKAGE.parent / "docs"
 PAGES = (
     DOCS / "troubleshooting.md",
     *sorted(DOCS.glob("how-to/*.md")),
-    *(DOCS / f"reference/{name}.md" for name in ("chapters", "notifications")),
+    DOCS / "reference/chapters.md",
 )
 NEVER = r"(?!)"
 

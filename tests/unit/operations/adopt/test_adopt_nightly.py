@@ -172,6 +172,6 @@ def test_the_off_site_guide_finds_the_passwords_in_a_saved_app(monkeypatch: pyte
     for path in Path("parameters", SECRETS).glob("RUNBOOK_*"):
         path.unlink()
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=":")
-    block = guide.blocks("recover", "Restore without the workstation")[1]
+    block = guide.blocks("restore", "Restore without the workstation")[1]
     subprocess.run(["sh", "-ec", block], check=True, umask=0o077)
     assert reveal([site.mysql.root_password, site.mysql.password]) == list(passwords.values())
