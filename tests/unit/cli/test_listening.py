@@ -1,4 +1,4 @@
-"""The commands listen where docs/security.md states, and nowhere else. Each runs in a network namespace of its own."""
+"""The commands listen where the manual states, and nowhere else. Each runs in a network namespace of its own."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from tests.support.running.notebook_runs import FIXTURES
 from tests.unit.cli.test_cli_output import commands
 
 ROOT = Path(__file__).parents[3]
+PAGE = "docs/reference/limits.md"
 STARTED = (
     "open",
     "board",
@@ -51,10 +52,8 @@ Observe = Callable[[str], dict[str, Any]]
 
 
 def table() -> list[tuple[list[str], str, str]]:
-    """Return commands, address and protocol for each socket in the table of docs/security.md."""
-    section = (
-        (ROOT / "docs/security.md").read_text(encoding="utf-8").partition("## What listens")[2].partition("\n#")[0]
-    )
+    """Return commands, address and protocol for each socket in the table of `PAGE`."""
+    section = (ROOT / PAGE).read_text(encoding="utf-8").partition("## What listens")[2].partition("\n#")[0]
     rows = []
     for line in [line for line in section.splitlines() if line.startswith("|")][2:]:
         names, where, protocol, _ = (cell.strip() for cell in line.strip("|").split("|"))
@@ -112,7 +111,7 @@ def observe(namespaces: None, tmp_path: Path) -> Observe:
 def test_every_command_has_rows_or_serves_nothing() -> None:
     present = {" ".join(words) for words in commands(main) if words[0] != "lab"}
     listed = {name_of(name) for names, _, _ in table() for name in names}
-    assert present - listed == SERVE_NOTHING, "add the command to the table in docs/security.md, or to SERVE_NOTHING"
+    assert present - listed == SERVE_NOTHING, f"add the command to the table in {PAGE}, or to SERVE_NOTHING"
     assert listed <= present
 
 

@@ -238,16 +238,16 @@ def test_the_manual_states_the_limits() -> None:
     stated = {
         "size of a YAML file": f"{limits.LARGEST_FILE >> 20} MiB",
         "size of a JSON file": f"{limits.LARGEST_JSON_FILE >> 20} MiB",
-        "size of a file with a secret": f"{secrets.LONGEST >> 10} KiB",
+        "size of a secret file": f"{secrets.LONGEST >> 10} KiB",
         "size of an allowed signers file": f"{allowed_signers.LARGEST >> 20} MiB",
-        "lists and mappings inside each other": f"{limits.DEEPEST}",
+        "nesting depth": f"{limits.DEEPEST}",
         "values in a JSON file": f"{limits.MOST_JSON_VALUES:,}",
         "values in a YAML file": f"{limits.MOST_YAML_VALUES:,}",
-        "what the aliases": f"{limits.MOST_ALIASED:,} values",
-        "hosts of a site": f"{limits.MOST_HOSTS:,}",
-        "apps of a site": f"{limits.MOST_APPS:,}",
-        "problems that are": f"{limits.MOST_PROBLEMS:,}",
-        "a number": f"{limits.LONGEST_NUMBER} characters",
+        "data added by YAML aliases": f"{limits.MOST_ALIASED:,} values",
+        "hosts per site": f"{limits.MOST_HOSTS:,}",
+        "apps per site": f"{limits.MOST_APPS:,}",
+        "problems collected": f"{limits.MOST_PROBLEMS:,}",
+        "length of a number": f"{limits.LONGEST_NUMBER} characters",
     }
     assert [name for name, limit in stated.items() if not re.search(rf"\| {name}[^|]*\| {limit}\b", page)] == []
 
