@@ -21,12 +21,10 @@ from types import UnionType
 from typing import Any
 
 import click
-import nbformat
 from pydantic import BaseModel
 from pydantic_core import PydanticUndefined
 from sphinx.pycode import ModuleAnalyzer
 
-import runbook.services
 import runbook.steps
 from docs import json_schema, versions
 from runbook import cli
@@ -224,17 +222,12 @@ def _help(command: click.Command) -> str:
 
 
 def steps() -> list[type[Step]]:
-    """Return all kinds of steps that can be used: those of `runbook.steps` first, then those of the services."""
-    for package in (runbook.steps, runbook.services):
-        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
-            import_module(module.name)
-    packages = ("runbook.steps.", "runbook.services.")  # whatever else has been imported
-    found = {
-        kind for kind in _subclasses(Step) if not inspect.isabstract(kind) and kind.__module__.startswith(packages)
-    }
-    return sorted(
-        found, key=lambda kind: (kind.__module__.startswith("runbook.services"), kind.__module__, kind.__name__)
-    )
+    """Return the kinds of steps that are for general use: those of `runbook.steps`."""
+    package = f"{runbook.steps.__name__}."
+    for module in pkgutil.walk_packages(runbook.steps.__path__, package):
+        import_module(module.name)
+    found = {kind for kind in _subclasses(Step) if not inspect.isabstract(kind) and kind.__module__.startswith(package)}
+    return sorted(found, key=lambda kind: (kind.__module__, kind.__name__))
 
 
 def _subclasses(kind: type) -> Iterator[type]:
@@ -266,44 +259,12 @@ def _text(thing: object) -> str:
     return re.sub(r"^([a-z_]\w*(?:, \w+)*): ", r"- `\1`: ", inspect.getdoc(thing) or "", flags=re.MULTILINE)
 
 
-# exit statuses, deviations from the document
+# exit statuses, costs, causes
 
 
 def _exit_statuses() -> str:
     rows = [f"| {status} | {meaning} |" for status, meaning in cli.EXIT_STATUSES.items()]
     return "\n".join(["| exit status | meaning |", "| --- | --- |", *rows])
-
-
-def deviations() -> Iterator[tuple[Path, str, list[str]]]:
-    """Yield, for each section of the notebooks that compares itself with the document, the paragraphs that do so.
-
-    The result is the notebook, the heading, and the paragraphs with the lists that they introduce.
-    """
-    for path in sorted((ROOT / "notebooks").glob("[0-9][0-9]_*.ipynb")):
-        heading, found = "", []
-        for cell in nbformat.read(path, as_version=4).cells:
-            for block in cell.source.split("\n\n") if cell.cell_type == "markdown" else ():
-                if block.startswith("#"):
-                    if found:
-                        yield path, heading, found
-                    heading, found = block.lstrip("# "), []
-                elif re.search(r"\bdocument(?!ation|s\b)", block, re.IGNORECASE) or (found and found[-1].endswith(":")):
-                    found.append(block)
-        if found:
-            yield path, heading, found
-
-
-def _deviations() -> str:
-    lines, last = [], None
-    for path, heading, paragraphs in deviations():
-        if path != last:
-            title = nbformat.read(path, as_version=4).cells[0].source.partition("\n")[0].lstrip("# ")
-            lines += [f"## {title}", "", f"The chapter: [{path.name}](../{path.relative_to(ROOT)})", ""]
-            last = path
-        if heading != title:
-            lines += [f"### {heading}", ""]
-        lines += ["\n\n".join(paragraphs), ""]
-    return "\n".join(lines)
 
 
 def _costs() -> str:
@@ -342,7 +303,6 @@ PARTS: Mapping[str, Callable[[], str]] = {
     "commands": _commands,
     "steps": _steps,
     "exit-statuses": _exit_statuses,
-    "deviations": _deviations,
     "costs": _costs,
     "causes": _causes,
 }

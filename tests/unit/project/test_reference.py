@@ -30,7 +30,7 @@ def test_parameters_have_defaults_and_sections_of_the_document() -> None:
 
 def test_every_step_is_described() -> None:
     steps = reference.steps()
-    assert len(steps) > 30
+    assert len(steps) > 10
     assert [step.__name__ for step in steps if not step.__doc__ or step.__doc__.startswith(f"{step.__name__}(")] == []
 
 
@@ -40,11 +40,6 @@ def test_every_command_and_option_has_a_help_text() -> None:
         assert command.help, path
         options = [option for option in command.params if isinstance(option, click.Option)]
         assert [f"{path} {option.name}" for option in options if not option.help] == []
-
-
-def test_every_chapter_explains_its_deviations() -> None:
-    chapters = {path.name[:2] for path, _, _ in reference.deviations()}
-    assert chapters == {f"0{number}" for number in range(9)}
 
 
 def test_pages_have_a_place_for_each_generated_part() -> None:
