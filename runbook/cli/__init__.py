@@ -6,6 +6,7 @@ Begin with `rollout`, which has `plan`, `apply` and `verify`.
 from __future__ import annotations
 
 import atexit
+import os
 import sys
 from collections.abc import Mapping
 from difflib import get_close_matches
@@ -74,6 +75,25 @@ def _keep_summaries_whole(command: click.Command) -> None:
             _keep_summaries_whole(inner)
 
 
+def _start_trace(ctx: click.Context, option: click.Parameter, is_given: bool) -> None:
+    if is_given:
+        os.environ["RUNBOOK_TRACE"] = "1"  # the kernels of a rollout inherit it
+
+
+def _trace_option(*, hidden: bool) -> click.Option:
+    text = "Log each SSH execution and request to standard error. Works with every command, like RUNBOOK_TRACE=1."
+    return click.Option(["--trace"], is_flag=True, expose_value=False, callback=_start_trace, hidden=hidden, help=text)
+
+
+def _accept_trace(command: click.Command) -> None:
+    """Let `--trace` stand after the name of a command too. Only the help of `runbook` itself lists it."""
+    if not any(parameter.name == "trace" for parameter in command.params):
+        command.params.append(_trace_option(hidden=True))
+    if isinstance(command, click.Group):
+        for inner in command.commands.values():
+            _accept_trace(inner)
+
+
 class Commands(click.Group):
     """A group that shows a RunbookError without a traceback, and includes commands from plugins (`lab`)."""
 
@@ -90,6 +110,7 @@ class Commands(click.Group):
             command = import_module(f"{__name__}.missing_lab").lab
         if command is not None:
             _keep_summaries_whole(command)
+            _accept_trace(command)
         return command
 
     def resolve_command(
@@ -130,7 +151,12 @@ class Commands(click.Group):
             raise Refused("interrupted", 130) from error
 
 
-@click.group(cls=Commands, epilog=overview.EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
+@click.group(
+    cls=Commands,
+    params=[_trace_option(hidden=False)],
+    epilog=overview.EPILOG,
+    context_settings={"help_option_names": ["-h", "--help"]},
+)
 @click.version_option(__version__, package_name="runbook")
 def main() -> None:
     """Set up and operate a cluster of ZooKeeper, Mesos, Marathon and Docker."""

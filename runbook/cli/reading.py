@@ -162,10 +162,18 @@ def _text(value: object) -> str:
 @names_option("--hosts", "--host", help="Only steps on these hosts.")
 @click.option("--changed", is_flag=True, help="Only what was changed, would be changed, or differs.")
 @click.option("--failed", is_flag=True, help="Only what failed.")
+@click.option("--scripts", is_flag=True, help="Add the scripts and requests of each change, with their output.")
 @click.option("-v", "--verbose", is_flag=True, help="List every step, check and gate, and leave nothing out.")
 @json_option
 def show_record(
-    record: Path, *, hosts: tuple[str, ...], changed: bool, failed: bool, verbose: bool, as_json: bool
+    record: Path,
+    *,
+    hosts: tuple[str, ...],
+    changed: bool,
+    failed: bool,
+    verbose: bool,
+    as_json: bool,
+    scripts: bool = False,
 ) -> None:
     """Show what happened in RECORD, as at the end of its run. The options list its steps, checks and gates.
 
@@ -174,7 +182,9 @@ def show_record(
     from runbook.records import record as records
     from runbook.records.terminal import Selection, data, heading, lines
 
-    history, selection = records.history_of(record), Selection(hosts or None, changed, failed)
+    history = records.history_of(record)
+    changed |= scripts and not (failed or verbose or as_json)  # the steps that are ok have no script
+    selection = Selection(hosts or None, changed, failed, scripts)
     if as_json:
         print_json(data(history, selection))
         return

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from runbook.events import Event
 from runbook.remote.checks import CheckOutcome, CheckResult
+from runbook.remote.executions import ExecutionLog
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 
@@ -59,14 +60,17 @@ class LiveState:
     waiting: str = ""
     version: int = 0
     mode: Mode = Mode.APPLY
+    executions: ExecutionLog = field(default_factory=ExecutionLog)
 
     def add(self, event: Event) -> None:
-        """Add an event. Events that are not about progress, steps, checks or gates are ignored."""
+        """Add an event. Events that are not about progress, steps, scripts, checks or gates are ignored."""
         match event["event"]:
             case "progress":
                 self._progress(event)
             case "step":
                 self._step(event)
+            case "would_send" | "sent" | "returned":
+                self.executions.add(event)
             case "gate":
                 self.waiting = ""
             case "check":
@@ -111,6 +115,7 @@ class LiveState:
     def _step(self, event: Event) -> None:
         host, step = event["host"], event["step"]
         result = StepResult(host, step, Status(event["status"]), event["summary"], event["diff"], event["seconds"])
+        result = replace(result, executions=self.executions.claim(host, step))
         call = next((call for call in self.calls if call.awaits(host, step)), None)
         if call is None:
             call = Call(step, self.mode)

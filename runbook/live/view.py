@@ -12,11 +12,14 @@ from typing import Self, TypeVar
 from IPython.display import display
 
 from runbook import events
-from runbook._util.interactive import is_interactive
+from runbook._util.interactive import is_interactive, is_kernel
 from runbook.errors import ResultError
 from runbook.live import markup
 from runbook.live.state import LiveState
+from runbook.remote import execution_views
+from runbook.remote.executions import ExecutionLog
 from runbook.remote.modes import Mode
+from runbook.remote.results import ApplyResult
 
 INTERVAL = 0.25
 """Seconds between two updates. A section that ends sooner is not shown live."""
@@ -46,9 +49,12 @@ class LiveView:
     The status changes several times a second. The table of steps is a separate output that is redrawn only when a
     result arrives, so that an expanded diff stays open. At the end, static HTML replaces both. It shows only what
     the section's return value does not already show.
+
+    `executions` are the scripts and requests of the section. Those that no result shows are added in batch too.
     """
 
-    def __init__(self, mode: Mode = Mode.APPLY) -> None:
+    def __init__(self, mode: Mode = Mode.APPLY, executions: ExecutionLog | None = None) -> None:
+        self._executions = executions or ExecutionLog()
         self._active = is_interactive()
         self._state = LiveState(mode=mode)
         self._version = 0
@@ -72,8 +78,20 @@ class LiveView:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        if not self._active:
-            return
+        if self._active:
+            self._conclude(error)
+        if is_kernel():
+            self._show_other_executions()
+
+    def _show_other_executions(self) -> None:
+        results = [*self._results, *(call.result for call in self._state.calls)]
+        executions = (other for result in results if isinstance(result, ApplyResult) for other in result.executions)
+        shown = {(execution.host, execution.step, execution.key) for execution in executions}
+        if others := [other for other in self._executions.all if (other.host, other.step, other.key) not in shown]:
+            text = "\n".join(execution_views.lines(others, whole=False, with_steps=True))
+            display({"text/html": str(execution_views.for_notebook(others)), "text/plain": text}, raw=True)
+
+    def _conclude(self, error: BaseException | None) -> None:
         self._ended.set()
         self._thread.join()
         self._unsubscribe()

@@ -25,12 +25,16 @@ def kind_of(event: Entry, mode: Mode) -> str | None:
     return "failed" if outcome.is_failure else "changed"
 
 
+def result_of(step: Entry) -> tuple[str, ...]:
+    """Return what the results of a step on several hosts must share to be shown once."""
+    return step["step"], step["status"], step.get("summary", ""), step.get("diff", "")
+
+
 def alike(steps: Iterable[Entry], order: Sequence[str]) -> Iterator[tuple[Entry, list[str]]]:
     """Yield each distinct result once, with the hosts on which it occurred, in the given order."""
     groups: dict[tuple[str, ...], tuple[Entry, list[str]]] = {}
     for step in steps:
-        key = (step["step"], step["status"], step.get("summary", ""), step.get("diff", ""))
-        groups.setdefault(key, (step, []))[1].append(step["host"])
+        groups.setdefault(result_of(step), (step, []))[1].append(step["host"])
     return ((step, outcomes.in_order(hosts, order)) for step, hosts in groups.values())
 
 

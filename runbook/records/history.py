@@ -157,6 +157,8 @@ class History:
     """Those of the `notes` that only an earlier attempt has made."""
     conclusion: Entry = field(default_factory=dict)
     """The last conclusion of the last attempt, if any (`runbook.records.conclusion`)."""
+    scripts: dict[str, str] = field(default_factory=dict, repr=False)
+    """The text of each script and request by its key, since format 6 (`runbook.remote.executions`)."""
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -320,6 +322,10 @@ class History:
         match entry["event"]:
             case "step" | "check" | "gate" | "gate_expected" | "change_started":  # first: the most frequent
                 self._section(entry).add(entry)
+            case "would_send" | "sent" | "returned":
+                if "text" in entry:
+                    self.scripts[entry["script"]] = entry["text"]
+                self._section(entry).add({**entry, "text": self.scripts.get(entry["script"], "")})
             case "record_opened":
                 self.opened = {name: entry[name] for name in OPENED}
                 if "version" in entry:  # since 0.2.0

@@ -21,7 +21,7 @@ from runbook.records import files
 from runbook.records.history import ChapterHistory, SectionHistory
 from runbook.records.journal import MALFORMED
 
-DRAWN_HERE = ("runbook-result", "runbook-check", "runbook-summary")
+DRAWN_HERE = ("runbook-result", "runbook-check", "runbook-summary", "runbook-ran")
 """CSS classes of notebook outputs that are left out, because the report shows their content from the journal."""
 _DRAWN_HERE = re.compile(f'<div class="(?:{"|".join(DRAWN_HERE)})[ "]')
 _SCRIPT = re.compile(r"<script\b.*?(?:</script>|\Z)", re.DOTALL)

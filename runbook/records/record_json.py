@@ -20,6 +20,7 @@ WORDS: Mapping[int, Mapping[str, str]] = {
     3: {},
     4: {},
     5: {},
+    6: {},
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 

@@ -22,6 +22,7 @@ from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
+from runbook.remote.execution_views import folded
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.remote.modes import DIFFERING, Status
@@ -51,6 +52,7 @@ def render(directory: Path, history: History) -> str:
         frame_style=templates.read("frame.css"),
         columns=COLUMNS,
         changes=changes,
+        folded=folded,
         status_table=status_table,
         totals=totals,
         names=lambda hosts: first(hosts, COLUMNS),

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from runbook import outcomes
 from runbook._util.wording import plural
 from runbook.outcomes import Outcome
+from runbook.records.grouping import result_of
 from runbook.records.journal import Entry
+from runbook.remote.executions import Execution, ExecutionLog
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
 
 
@@ -19,7 +21,7 @@ class SectionHistory:
     `drift` is the message of the DriftFound error that ended the section, if any. `attempt` counts from 1.
     `call` identifies the method and its arguments, since format 4: sections may share a number and a title.
     `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
-    `begun` has the hosts on which a change was started.
+    `begun` has the hosts on which a change was started. `executions` are its scripts and requests.
     """
 
     number: str
@@ -38,14 +40,21 @@ class SectionHistory:
     expected: list[Entry] = field(default_factory=list)
     failure: Entry = field(default_factory=dict, kw_only=True)
     begun: set[str] = field(default_factory=set, kw_only=True)
+    executions: ExecutionLog = field(default_factory=ExecutionLog, kw_only=True, repr=False)
+    _of_steps: dict[int, tuple[Execution, ...]] = field(default_factory=dict, repr=False, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
 
     def add(self, event: Entry) -> None:
-        """Add the event of a step, a check, a gate, or a change that begins; others are ignored."""
+        """Add the event of a step, a check, a gate, a change that begins, or its script; others are ignored."""
         match event["event"]:
             case "step":
+                subject = (event.get("host", ""), event.get("step", ""))
+                if executions := self.executions.claim(*subject):
+                    self._of_steps[len(self.steps)] = executions
                 self.steps.append(event)
-                self._awaited.pop((event.get("host", ""), event.get("step", "")), None)
+                self._awaited.pop(subject, None)
+            case "would_send" | "sent" | "returned":
+                self.executions.add(event)
             case "check":
                 self.checks.append(event)
             case "gate":
@@ -55,6 +64,15 @@ class SectionHistory:
             case "change_started":
                 self.begun.add(event["host"])
                 self._awaited |= dict.fromkeys((event["host"], label) for label in event["steps"])
+
+    def executions_of(self, step: Entry, hosts: Collection[str]) -> list[Execution]:
+        """Return the scripts and requests of the steps on these hosts that have the same result as `step`."""
+        return [
+            execution
+            for position, executions in self._of_steps.items()
+            if self.steps[position]["host"] in hosts and result_of(self.steps[position]) == result_of(step)
+            for execution in executions
+        ]
 
     @property
     def ended_well(self) -> bool:

@@ -24,12 +24,16 @@ from runbook.views.table_html import STYLE
 
 @dataclass(frozen=True, repr=False)
 class Summary:
-    """The result of a chapter. `directory` is that of its record, `options` are `--from`, `--to` and `--hosts`."""
+    """The result of a chapter. `directory` is that of its record, `options` are `--from`, `--to` and `--hosts`.
+
+    `commands` has a note on each command that the operator has run from a cell.
+    """
 
     chapter: ChapterHistory
     directory: Path
     options: Mapping[str, str] = field(default_factory=dict)
     read_only: Sequence[str] = ()
+    commands: Sequence[str] = ()
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
 
@@ -55,8 +59,9 @@ class Summary:
         return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options or self.read_only else [])]
 
     def remarks(self) -> list[str]:
-        """Return the lines below the table: the `limits`, and the gates that a plan foresees."""
-        return [*self.limits(), *map(str, expected_approvals(self.chapter.sections))]
+        """Return the lines below the table: the `limits`, the `commands`, and the gates that a plan foresees."""
+        commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
+        return [*self.limits(), *commands, *map(str, expected_approvals(self.chapter.sections))]
 
     def __rich__(self) -> Table:
         table = Table(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from rich.text import Text
@@ -14,6 +14,8 @@ from runbook.records.coverage import Coverage
 from runbook.records.grouping import alike, diff_lines, kind_of
 from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
+from runbook.remote import execution_views
+from runbook.remote.executions import Execution
 from runbook.views.marks import MARKS
 
 DIFF_STYLES = {"in": "green", "out": "red", "hunk": "cyan", "head": "dim", "same": ""}
@@ -25,12 +27,13 @@ HOSTS = 12
 class Selection:
     """What is shown: everything, or only what happened on some hosts, what changed, or what failed.
 
-    host: one name, or several.
+    host: one name, or several. scripts: whether scripts and requests are shown, with their outputs.
     """
 
     host: str | tuple[str, ...] | None = None
     changed: bool = False
     failed: bool = False
+    scripts: bool = False
 
     def includes(self, event: Entry, section: SectionHistory) -> bool:
         """Return whether a step, check or gate is shown. Checks and gates concern all hosts."""
@@ -53,9 +56,17 @@ class Selection:
             for events in (section.steps, section.checks, section.gates)
         )
         unknown = [(host, label) for host, label in section.unknown if self._has(host)]
-        if steps or checks or gates or unknown or self == Selection():
+        is_whole = replace(self, scripts=False) == Selection()
+        if steps or checks or gates or unknown or is_whole or self.other_executions(section):
             return SelectedEvents(steps, checks, gates, unknown)
         return None
+
+    def other_executions(self, section: SectionHistory) -> list[Execution]:
+        """Return the scripts and requests that are shown apart from the steps, such as those of a drill."""
+        if not self.scripts:
+            return []
+        others = [execution for execution in section.executions.unclaimed if self._has(execution.host)]
+        return [execution for execution in others if self.changed or not self.failed or not execution.has_succeeded]
 
 
 class SelectedEvents(NamedTuple):
@@ -75,6 +86,7 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
         sections = [
             {"number": section.number, "title": section.title, "outcome": section.outcome, "attempt": section.attempt}
             | {"error": section.error, **selected._asdict()}
+            | ({"scripts": _script_rows(section, selected, selection)} if selection.scripts else {})
             for section in chapter.sections
             if (selected := selection.of(section)) is not None
         ]
@@ -91,6 +103,12 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
         "notes": history.notes,
         "chapters": chapters,
     }
+
+
+def _script_rows(section: SectionHistory, selected: SelectedEvents, selection: Selection) -> list[dict[str, object]]:
+    shown = [execution for step in selected.steps for execution in section.executions_of(step, [step["host"]])]
+    identities = set(map(id, (*shown, *selection.other_executions(section))))
+    return [execution.row() for execution in section.executions.all if id(execution) in identities]
 
 
 def heading(history: History) -> Iterator[Text]:
@@ -138,6 +156,9 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
         yield Text.assemble("    ", _marked(step["status"]), f" {step['step']}{summary}", where)
         for kind, line in diff_lines(step.get("diff", "")):
             yield Text(f"        {line}", DIFF_STYLES[kind])
+        if selection.scripts:
+            yield from _scripts(section.executions_of(step, hosts), 8)
+    yield from _scripts(selection.other_executions(section), 4, with_steps=True)
     for host, label in unknown:
         yield Text.assemble("    ", (f"? {UNKNOWN}", "bold red"), f" {label}", (f" ({host})", "dim"))
     for check in checks:
@@ -149,6 +170,11 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
             f"{gate['answer']} by {gate['by']}" if gate["by"] else f"{gate['answer']}, because no one could be asked"
         )
         yield Text(f"    gate {gate['name']} {answer}{reason}")
+
+
+def _scripts(executions: Iterable[Execution], width: int, *, with_steps: bool = False) -> Iterator[Text]:
+    for line in execution_views.lines(executions, whole=True, with_steps=with_steps):
+        yield Text(f"{' ' * width}{line}", "bold" if line.startswith("$") else "")
 
 
 def _heading(title: str, outcome: str, seconds: float | None) -> Text:

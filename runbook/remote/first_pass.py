@@ -15,8 +15,8 @@ from runbook.facts.cache import AnswerStore, cache
 
 Result = TypeVar("Result")
 
-_PASSING = ("progress", "stored")
-"""The events that are never held back. A value is stored only once."""
+_PASSING = ("progress", "stored", "sent", "returned")
+"""The events that are never held back. A value is stored only once, and what was sent cannot be dropped."""
 
 _held: events.HeldEvents | None = None
 

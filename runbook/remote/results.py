@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from runbook._util.wording import first
 from runbook.events import emit
+from runbook.remote import execution_views
 from runbook.remote.diff import masked_diff
+from runbook.remote.executions import Execution
 from runbook.remote.modes import Mode, Status
 from runbook.secrets import mask_message
 from runbook.views.marks import LITERAL, MARKS, Mark, Tone
@@ -33,6 +35,7 @@ class StepResult:
     `lists_tasks`: in a plan, the diff lists the tasks that its gate sums up.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
+    `executions`: the scripts and requests of its change. They have events of their own.
     """
 
     host: str
@@ -47,6 +50,7 @@ class StepResult:
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     output: str = field(default="", kw_only=True, repr=False, compare=False)
     attempted: str = field(default="", kw_only=True, repr=False, compare=False)
+    executions: Sequence[Execution] = field(default=(), kw_only=True, repr=False, compare=False)
 
     def row(self) -> dict[str, object]:
         """Return the result as the journal stores it."""
@@ -124,6 +128,11 @@ class ApplyResult:
         """Return the results as the journal stores them."""
         return [result.row() for result in self.results]
 
+    @property
+    def executions(self) -> list[Execution]:
+        """The scripts and requests of all changes; in a plan, the scripts that are known."""
+        return [execution for result in self.results for execution in result.executions]
+
     def heading(self) -> str:
         """Return the name and mode of the call, and the number of results with each status."""
         counts = ", ".join(f"{count} {status.value}" for status, count in sorted(self.counts.items()))
@@ -190,12 +199,13 @@ class ApplyResult:
         return table
 
     def _repr_html_(self) -> str:
-        return matrix_html(self.heading(), *self._grid())
+        return matrix_html(self.heading(), *self._grid()) + str(execution_views.for_notebook(self.executions))
 
     def _repr_mimebundle_(self, **_: object) -> dict[str, str]:
         """Return the text that a notebook stores beside the table. It leaves out the steps that are `ok`."""
         notable = tuple(result for result in self.results if result.status is not Status.OK)
-        return {"text/plain": self._text(notable)}
+        main_lines = execution_views.lines(self.executions, whole=False, with_steps=True)
+        return {"text/plain": "\n".join([self._text(notable), *main_lines])}
 
     def __str__(self) -> str:
         return self._text(self.results)

@@ -22,6 +22,7 @@ from runbook._util import sockets
 from runbook._util.hashing import file_sha256
 from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.facts.cache import FactStore
+from runbook.remote import trace
 from runbook.remote.engine.choices import Choices
 from runbook.remote.gates.consent import Consent
 from runbook.remote.gates.request import GateAnswer, GateRequest
@@ -122,6 +123,11 @@ class Supervisor:
         """Return whether a signal has asked the rollout to begin nothing more."""
         return self._call(bool, "stopping")
 
+    def trace(self, line: str) -> None:
+        """Add a line to the rollout's trace. Raises nothing: the next change notices a rollout that has ended."""
+        with contextlib.suppress(LockUnavailable):
+            self._call(object, "trace", line)
+
     def ask(self, request: GateRequest, require_reason: bool) -> GateAnswer:
         """Return the answer of the person at the terminal."""
         return self._call(GateAnswer, "gate", request.name, request.text, require_reason)
@@ -181,7 +187,7 @@ def supervising(
 ) -> Iterator[dict[str, str]]:
     """Answer the questions of kernels while the `with` block runs. Yields the environment variable for them."""
     answers: dict[str, Callable[..., Any]] = {"terms": terms, "lock": check_lock, "choices": choices}
-    answers["stopping"] = is_stopping
+    answers |= {"stopping": is_stopping, "trace": trace.log}
     facts = facts or FactStore()
     answers |= {"get facts": facts.get, "put facts": facts.put, "empty facts": facts.empty}
     if terminal is not None:

@@ -14,6 +14,8 @@ from runbook._util.stdio import print_note
 from runbook.outcomes import Outcome
 from runbook.records import record
 from runbook.records.process import ProcessIdentity
+from runbook.records.stored_scripts import StoredScripts
+from runbook.remote.executions import PLANNED, SENT
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.running.protocol import Runnable
@@ -49,6 +51,7 @@ class ChapterRecord:
         if continued is None:
             print(f"record: {self.directory}")
         self._channel = Channel.of_environment()
+        self._scripts = StoredScripts(self.directory)
         self._unsubscribe = events.subscribe(observe)
 
     def write_start(self) -> None:
@@ -82,7 +85,10 @@ class ChapterRecord:
 
     def append(self, event: events.Event) -> None:
         """Write an event to the journal. Raises RecordError."""
-        self._recording.journal.append(event)
+        if event["event"] in (PLANNED, SENT):
+            self._scripts.append(event, self._recording.journal)
+        else:
+            self._recording.journal.append(event)
         self._channel.wake()
 
     def show_progress(self, event: events.Event) -> None:

@@ -28,6 +28,7 @@ from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.diff import masked_diff
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.targets import NOT_SELECTED
+from runbook.remote.executions import StepRequests
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
 from runbook.remote.gates.request import GateRequest, diff_hashes
@@ -166,6 +167,7 @@ class _Attempt(Generic[Client, State]):
         self._approval = approval
         self._began = time.monotonic()
         self._change: Change | None = None
+        self._requests = StepRequests(step.service, step.label)
 
     def preview(self) -> None:
         """Find the change without making it. A plan also validates it, and notes its gates."""
@@ -194,6 +196,7 @@ class _Attempt(Generic[Client, State]):
                 if change:
                     begin_change(step.service, step.label)
                     until_verified.enter_context(self._approval.making([_proposed(step, change)]))
+                    until_verified.enter_context(self._requests.collecting())
                     applied = step.apply(self._client, change)
             step.verify(self._client, change, applied)
 
@@ -212,6 +215,7 @@ class _Attempt(Generic[Client, State]):
     def record(self, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
+        result = replace(result, executions=tuple(self._requests.executions))
         if self._mode is Mode.PLAN and self._change:
             result = replace(result, files=_marks(self._step, self._change))
         return ApplyResult(self._step.label, self._mode, (result.record(),))

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import ANYTHING, Step
+from runbook.remote.ssh.shell import marked
 from runbook.secrets import mask
 
 
@@ -49,4 +50,4 @@ class Command(Step):
         return (self.command,)
 
     def script(self, change: Change) -> str:
-        return f"( {self.probe_script}\n) >/dev/null 2>&1 && exit 0\n{self.command}"
+        return f"( {self.probe_script}\n) >/dev/null 2>&1 && exit 0\n{marked(self.command)}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 
 # The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
 # `rm -f` of Docker 1.11 reports a busy device although it has removed the container (daemon/delete.go).
@@ -19,13 +19,14 @@ if [ "$made" != "$id" ]; then
 fi
 [ "$called" = /{former_name} ] || docker rename "$id" {former_name}
 docker update --restart {policy} "$id" >/dev/null
-docker start "$id" >/dev/null
+{main}docker start "$id" >/dev/null
 """
 
 
 def return_of(former: DaemonReading, name: str) -> Change:
     """Return the change that removes the container `name`, and starts the former one with its name and its policy."""
     script = _RETURN.format(
+        main=MAIN,
         id=quote(former.instance),
         name=quote(name),
         former_name=quote(former.details["name"]),

@@ -30,7 +30,7 @@ from runbook.facts.listeners import Listener
 from runbook.remote.diff import ABSENT, before_after, compare_values
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.restartable import DaemonReading, Restartable
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.secrets import Secret, mask, mask_data
 from runbook.site import Role, Site
 from runbook.steps.container_drift import NOT_SHOWN, Pair, unrequested, variables
@@ -413,7 +413,7 @@ class Container(Restartable):
         if "clear" in actions:  # it never ran, so it contains nothing
             lines.append(f"docker rm {name} >/dev/null")
         if actions[-1] == "replace":
-            stop = _REPLACE.format(name=name, old=quote(self._set_aside), policy=quote(_POLICY))
+            stop = _REPLACE.format(name=name, old=quote(self._set_aside), policy=quote(_POLICY), main=MAIN)
             end = "up || { report; exit 1; }\n" if change.is_revocable else _DONE_OR_BACK
             return "\n".join([*lines, self._require_image(), stop, self._run(change, "back"), end])
         commands = {
@@ -422,7 +422,7 @@ class Container(Restartable):
             "start": 'docker start "$id"',
             "unpause": 'docker unpause "$id"',
         }
-        lines += [f"{commands[action]} >/dev/null" for action in actions if action != "clear"]
+        lines += [f"{MAIN}{commands[action]} >/dev/null" for action in actions if action != "clear"]
         return "\n".join([*lines, "up || { report; exit 1; }", ""])
 
     def _require_image(self) -> str:
@@ -453,7 +453,7 @@ class Container(Restartable):
         words += [f"-e {key}" for key in self.environment]
         words += [f"-v {quote(f'{host}:{inside}')}" for host, inside in self.volumes.items()]
         words += map(quote, (*options, self.image, *self.command))
-        return "\n".join(["create() {", *exports, " ".join(words), "}"])
+        return "\n".join(["create() {", *exports, MAIN + " ".join(words), "}"])
 
 
 @dataclass(frozen=True)
@@ -620,7 +620,7 @@ back() {{
   exit 1
 }}
 made=''
-docker stop "$id" >/dev/null
+{main}docker stop "$id" >/dev/null
 docker rename "$id" {old}
 docker update --restart no "$id" >/dev/null || back"""
 # The engine rolls back only to a container that ran. A stopped one must not be lost either: it has the settings.

@@ -21,7 +21,7 @@ from runbook.remote.diff import Differences, before_after, compare_values, descr
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStateStep, FactStep
 from runbook.remote.engine.step import check_name, check_path
-from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.shell import MAIN, heredoc, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
 CONTENT_CAP = LARGEST
@@ -57,7 +57,7 @@ chmod {mode} "$t"
   fi 2>/dev/null || :
 fi
 {fsync} of="$t"
-mv -fT "$t" "$p"
+{main}mv -fT "$t" {path}
 """
 _BACKUP = """\
 b="$RUNBOOK_BACKUP"
@@ -172,6 +172,7 @@ class _FileStep(FactStep):
         """
         content = change.content or b""
         return _WRITE_FILE.format(
+            main=MAIN,
             fsync=FSYNC,
             path=quote(self.path),
             parent=quote(str(Path(self.path).parent)),
@@ -264,7 +265,7 @@ class File(_FileStep):
             [
                 f"set -e\np={quote(self.path)}",
                 _COMPARE.format(observed=quote(change.observed)),
-                f'chown {owner} "$p"\nchmod {mode} "$p"',
+                f'{MAIN}chown {owner} "$p"\n{MAIN}chmod {mode} "$p"',
                 _RELABEL,
             ]
         )
@@ -362,7 +363,9 @@ put_away() {{
 
 def put_away(*paths: str) -> str:
     """Return the sh text that removes files after copying them to the record's backup on the host."""
-    return _PUT_AWAY.format(state=state_path(), fsync=FSYNC) + "".join(f"put_away {quote(path)}\n" for path in paths)
+    return _PUT_AWAY.format(state=state_path(), fsync=FSYNC) + "".join(
+        f"{MAIN}put_away {quote(path)}\n" for path in paths
+    )
 
 
 @dataclass(frozen=True)
@@ -442,4 +445,4 @@ class Directory(FactStateStep):
     def script(self, change: Change) -> str:
         path, (mode, owner) = quote(self.path), _mode_and_owner(self, change)
         mode = mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))
-        return f"set -e\nmkdir -p {path}\nchown {quote(owner)} {path}\nchmod {mode} {path}\n"
+        return f"set -e\n{MAIN}mkdir -p {path}\n{MAIN}chown {quote(owner)} {path}\n{MAIN}chmod {mode} {path}\n"

@@ -25,7 +25,7 @@ from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.tasks import TaskListing
 from runbook.remote.probes import HOST_PROCESSES
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.site import Role, Site
 from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
 
@@ -371,7 +371,7 @@ class Service(_Guarded):
         for action in change.actions:
             if action in ("start", "restart"):
                 lines.append(f"systemctl reset-failed {name} 2>/dev/null")  # lifts the limit on starts
-            lines.append(f"systemctl {action} {name} || {{ {status}; exit 1; }}")
+            lines.append(f"{MAIN}systemctl {action} {name} || {{ {status}; exit 1; }}")
             if action == "stop":  # a JVM exits with 143, which leaves its unit failed
                 lines.append(f"systemctl reset-failed {name} 2>/dev/null || :")
         if starts(change):
@@ -439,7 +439,7 @@ as_user() {{
 
 _STOP = """\
 old=$(pid_of)
-{stop} || exit 1
+{main}{stop} || exit 1
 gone() {{ [ -z "$old" ] || ! ours "$old"; }}
 await gone || {{ echo {name} did not stop within {timeout} s: process "$old" still runs >&2; exit 1; }}
 """
@@ -447,7 +447,7 @@ await gone || {{ echo {name} did not stop within {timeout} s: process "$old" sti
 
 # If the pid file names another process, only its program is shown: its arguments may contain passwords.
 _START = """\
-( cd {directory} 2>/dev/null || cd /; {start} ) || exit 1
+{main}( cd {directory} 2>/dev/null || cd /; {start} ) || exit 1
 failed() {{
   echo {name} "$1" >&2
   pid=$(cat {pid_file} 2>/dev/null)
@@ -563,6 +563,7 @@ class CommandService(_Guarded):
     def script(self, change: Change) -> str:
         fields = {
             "name": quote(self.name),
+            "main": MAIN,
             "pid_file": quote(self.pid_file),
             "timeout": self.timeout,
             "directory": quote(self.directory),

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from runbook.facts import HostFacts
 from runbook.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 
 if TYPE_CHECKING:
     from runbook.site.software import Software
@@ -94,12 +94,12 @@ def is_exact(version: str) -> bool:
 def install_exactly(package: str, version: str) -> str:
     """Return the sh text that installs this `version-release` of a package with its dependencies, or fails."""
     name, spec = quote(package), quote(f"{package}-{version}")
-    yum, failed = f"yum -y -q {_LITERAL} {SKIPPING}", f"failed {name} {spec}"
+    yum, failed = f"yum -y {_LITERAL} {SKIPPING}", f"failed {name} {spec}"
     # If a newer version is installed, `yum install` of yum 3 prints 'nothing to do' and succeeds.
     return (
         f"{_HIDDEN}{_REFRESH}{_FAILED}"
         f"has() {{ rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {name} | grep -qxF {quote(version)}; }}\n"
-        f"{yum} install {spec} || {failed}\n"
+        f"{MAIN}{yum} install {spec} || {failed}\n"
         f"has || {yum} downgrade {spec} || {failed}\n"
         f"has || {failed}\n"
     )
@@ -115,5 +115,5 @@ def install_any(package: str) -> str:
     return (
         f"{_HIDDEN}{_REFRESH}{_FAILED}"
         f"yum -q list {name} >/dev/null || failed {name} {name}\n"
-        f"yum -y -q {_LITERAL} install {name} || failed {name} {name}\n"
+        f"{MAIN}yum -y {_LITERAL} install {name} || failed {name} {name}\n"
     )

@@ -219,7 +219,11 @@ class FailoverDrill(Operation):
         def undo(host: str) -> StepResult:
             return self._fault(scenario, host).undo(hosts, host, hosts.record)
 
-        results = [result.record() for result in run_concurrently(undo, scenario.victims)]
+        results = []
+        for result in run_concurrently(undo, scenario.victims):
+            for execution in result.executions:
+                execution.record_afterwards()
+            results.append(result.record())
         if failed := [f"{result.host}: {result.step}: {result.summary}" for result in results if result.status in BAD]:
             hint = f"wait: the host ends the fault by itself, {scenario.limit + WATCHDOG} s after it began"
             raise ApplyFailed("\n".join(failed), hint)

@@ -14,10 +14,12 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.daemons import main_pid
 from runbook.remote.engine.step import Step
+from runbook.remote.executions import Execution
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh import script_text
+from runbook.remote.ssh.shell import MAIN, question, quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, own_processes, refuse_containers
@@ -71,13 +73,14 @@ class InjectedFault:
     def begun(self, record: str, seconds: int) -> Step:
         """Return the step that causes the fault for at most `seconds`. `record` is the name of the record."""
         present = " && ".join(self.signs)
-        script = _BEGIN.format(token=_token(record), seconds=seconds, begin=self.begin, end=self.end, present=present)
+        begin = f"{MAIN}{self.begin}"
+        script = _BEGIN.format(token=_token(record), seconds=seconds, begin=begin, end=self.end, present=present)
         return Command(self.name, self.functions + present, self.functions + script)
 
     def ended(self, record: str) -> Command:
         """Return the step that removes the fault and its watchdog."""
         absent = " && ".join(f"! {sign}" for sign in (f"[ -e {_token(record)} ]", *self.signs))
-        script = f"{self.end}\nrm -f {_token(record)}"
+        script = f"{MAIN}{self.end}\nrm -f {_token(record)}"
         return Command(f"undo: {self.name}", self.functions + absent, self.functions + script)
 
     def undo(self, hosts: Hosts, host: str, record: str) -> StepResult:
@@ -87,12 +90,15 @@ class InjectedFault:
         ZooKeeper, and nothing must keep it in place.
         """
         step, began = self.ended(record), time.monotonic()
-        output = hosts.only(host).run(_UNDO.format(absent=step.probe_script, end=step.command))[host]
+        script = _UNDO.format(absent=step.probe_script, end=step.command)
+        output = hosts.only(host).run(script)[host]
+        execution = Execution(host, step.label, script_text.shown(question(script)))
+        execution.take(output.status, output.printed)
         if output.ok:
             status, summary = (Status.CHANGED, "run") if output.stdout.strip() else (Status.OK, "")
         else:
             status, summary = Status.UNREACHABLE if output.error else Status.FAILED, mask(output.failure())
-        return StepResult(host, step.label, status, summary, "", time.monotonic() - began)
+        return StepResult(host, step.label, status, summary, "", time.monotonic() - began, executions=(execution,))
 
 
 def _token(record: str) -> str:

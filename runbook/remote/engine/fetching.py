@@ -39,7 +39,7 @@ def script_of(batch: FactBatch) -> str:
 
 
 def _piece(key: str, batch: FactBatch) -> Piece:
-    return Piece(key, script_of(batch), short=True)
+    return Piece(key, script_of(batch), short=True, subject=f"read {batch.kind.__name__}")
 
 
 def fetch(

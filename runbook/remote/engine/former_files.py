@@ -21,7 +21,7 @@ from runbook.facts.files import FileDigest, FileText, PathStatus, text_of
 from runbook.facts.host import HostFacts
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, marked, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
 LARGEST_COPY = 16 * 1024 * 1024
@@ -61,7 +61,7 @@ is_ours() {{
 dated=$(stat -c %y "$d")
 if [ "$(cat "$k/before")" = {no_file} ]; then
   is_ours
-  rm -f "$p"
+  {main}  rm -f {path}
 else
   base=$k; mount=$(stat -c %m "$d")
   [ "$(stat -c %m "$base")" = "$mount" ] || base=${{mount%/}}
@@ -75,7 +75,7 @@ else
   fi
   {fsync} of="$stage/old"
   is_ours
-  mv -fT "$stage/old" "$p"
+  {main}  mv -fT "$stage/old" {path}
 fi
 [ "$dated" != "$(stat -c %y "$k/after")" ] || touch -r "$k/before" "$d"
 """
@@ -117,7 +117,7 @@ def keeping(files: Sequence[KeptFile], script: str) -> str:
         return script
     keep = "".join(f"keep_file {quote(file.path)} {quote(file.directory)} || exit 1\n" for file in files)
     note = "".join(f"note_file {quote(file.path)} {quote(file.directory)}/after\n" for file in files)
-    return f"{_SIGNATURE}{_KEEP}{keep}( :\n{script}\n)\n_status=$?\n{note}exit $_status\n"
+    return f"{_SIGNATURE}{_KEEP}{keep}( :\n{marked(script)}\n)\n_status=$?\n{note}exit $_status\n"
 
 
 def signature(host: HostFacts, path: str) -> str:
@@ -194,7 +194,7 @@ class FormerFile(FactStep):
 
     def script(self, change: Change) -> str:
         path, kept = quote(self.kept.path), quote(self.kept.directory)
-        return _SIGNATURE + _PUT_BACK.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC)
+        return _SIGNATURE + _PUT_BACK.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC, main=MAIN)
 
 
 def _signed(host: HostFacts, file: KeptFile, moment: str) -> str:

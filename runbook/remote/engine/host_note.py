@@ -81,4 +81,4 @@ def writing(state: HostUndo, *, is_damaged: bool = False) -> Piece:
     content = json.dumps({"format": FORMAT, **asdict(state)}).encode()
     set_aside = _SET_ASIDE if is_damaged else ""
     script = _WRITE.format(note=quote(fact().path), content=heredoc(content), fsync=FSYNC, set_aside=set_aside)
-    return Piece(KEY, script, must_succeed=True)
+    return Piece(KEY, script, must_succeed=True, subject="write the host's note")

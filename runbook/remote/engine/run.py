@@ -21,6 +21,7 @@ from runbook.facts.as_found import AsFound
 from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel
+from runbook.remote import executions
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.engine import host_note
@@ -188,9 +189,12 @@ class HostRun:
         if self.undo is not None and not self.undo.has_read(self.host):
             self.undo.read(self.session, host_facts(self.session, self.mode), self.record)
 
-    def run_script(self, script: str) -> None:
-        """Run the deferred end of a recorded change. Raises StepFailed, and the errors of a connection."""
-        (frame,) = self.session.execute([Piece("0", script)], self._deadline, exclusive=True).frames.values()
+    def run_script(self, script: str, label: str = "end of a change") -> None:
+        """Run the deferred end of a recorded change. Raises StepFailed, RecordError, and the errors of a connection."""
+        execution = executions.sending(self.host, label, script)
+        piece = Piece("0", script, subject=label)
+        (frame,) = self.session.execute([piece], self._deadline, exclusive=True).frames.values()
+        execution.end(frame.status, frame.printed)
         if frame.status:
             raise StepFailed(mask(frame.err.strip()) or f"exited with status {frame.status}")
 
@@ -301,8 +305,7 @@ class HostRun:
                 return
             if labels := [step.label for step, _ in self.changes]:
                 begin_change(self.host, *labels)
-            pieces = self._pieces()
-            transcript = self._execute(pieces, exclusive=True)
+            transcript = self._send(self._pieces())
         except ShellBroken as broken:
             self._judge(broken.transcript)
             if not self.finished:
@@ -396,6 +399,17 @@ class HostRun:
             host.load(needed)
         host.as_found = self.as_found
         return PendingFacts(host, needed, runs[0].index if runs else 0)
+
+    def _send(self, pieces: Sequence[Piece]) -> Transcript:
+        """Execute the pieces of a wave, and record its scripts with what they print. Raises what `execute` raises."""
+        sent = [script for run in self._wave for script in run.sending(self.host, pieces)]
+        try:
+            transcript = self._execute(pieces, exclusive=True)
+        except (ShellBroken, ConnectionLost, DeadlinePassed) as broken:
+            executions.end_all(sent, broken.transcript)
+            raise
+        executions.end_all(sent, transcript)
+        return transcript
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
         ended = 0

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts.host import HostFacts
+from runbook.remote import executions
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import PendingFacts
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.probing import plan_step, plan_step_ahead
-from runbook.remote.engine.step import Step
+from runbook.remote.engine.step import NO_PROBE, Step
+from runbook.remote.executions import Execution
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.relay import Delivery
@@ -33,6 +35,7 @@ class StepRun:
     output: what the script of the change printed, if it failed.
     notes: what the result adds to its summary.
     fetching: the facts that the script of the current wave fetches for this step.
+    executions: the scripts that were sent for its change, or that a plan shows.
     """
 
     index: int
@@ -46,6 +49,7 @@ class StepRun:
     result: StepResult | None = None
     notes: list[str] = field(default_factory=list)
     fetching: PendingFacts | None = None
+    executions: list[Execution] = field(default_factory=list)
 
     @property
     def facts(self) -> HostFacts:
@@ -61,7 +65,9 @@ class StepRun:
     @property
     def probe(self) -> Piece:
         """The step's probe."""
-        return Piece(f"probe-{self.index}", question(self.step.probe()), short=True)
+        text = question(self.step.probe())
+        subject = "" if text == NO_PROBE else f"probe {self.step.label}"
+        return Piece(f"probe-{self.index}", text, short=True, subject=subject)
 
     def read(self, frame: Frame, host: HostFacts) -> None:
         """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
@@ -108,7 +114,22 @@ class StepRun:
             assert delivery.path is not None
             self.notes += filter(None, [delivery.note])
             pieces.append(Piece(place, placing(upload, delivery.path), must_succeed=True))
-        return [*pieces, Piece(make, script, must_succeed=True)]
+        return [*pieces, Piece(make, script, must_succeed=True, subject=f"change {self.step.label}")]
+
+    def sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, Execution]]:
+        """Record those of the pieces that make its change, before they are sent. Raises RecordError."""
+        own = [piece for piece in pieces if piece.key in self.keys]
+        sent = [(piece, executions.sending(host, self.step.label, piece.text)) for piece in own]
+        self.executions += [execution for _, execution in sent]
+        return sent
+
+    def _foresee_script(self, host: str, change: Change) -> None:
+        """Record the script that an apply would send, if it can be made already. Raises RecordError."""
+        try:
+            script = self.step.script(change)
+        except Exception:  # noqa: BLE001 (a user's step need not expect this call in a plan)
+            return
+        self.executions.append(executions.planning(host, self.step.label, script))
 
     def failure(self, frames: Mapping[str, Frame]) -> StepFailed | None:
         """Return the error of an upload or a script that has exited with one, and keep what it printed."""
@@ -152,6 +173,8 @@ class StepRun:
         if mode is Mode.PLAN:
             result = replace(result, files=marks_of_step(self.step, self.reading, contents=self.pending is not None))
             result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
+            if self.pending is not None and not result.uncertain:
+                self._foresee_script(result.host, self.pending)
         if self.output and self.attempted:
             result = replace(result, output=self.output, attempted=self.attempted.diff)
-        self.result = result.record()
+        self.result = replace(result, executions=tuple(self.executions)).record()

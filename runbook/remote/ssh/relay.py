@@ -179,7 +179,8 @@ def _revoke(sender: SshSession) -> str:
 
 
 def _run(session: SshSession, script: str, patience: float) -> str:
-    frame = session.execute([Piece("relay", script)], time.monotonic() + patience).frames["relay"]
+    piece = Piece("relay", script, subject="relay an upload")
+    frame = session.execute([piece], time.monotonic() + patience).frames["relay"]
     if frame.status:
         raise StepFailed(mask(frame.err.strip()).rpartition("\n")[2] or f"exit status {frame.status}")
     return frame.out.removesuffix("\n")

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import paramiko
 
-from runbook._util.wording import plural
+from runbook._util.wording import first, plural
 from runbook.errors import (
     BecomeFailed,
     HostTimeout,
@@ -23,6 +23,7 @@ from runbook.errors import (
     StepFailed,
 )
 from runbook.events import emit_progress
+from runbook.remote import trace
 from runbook.remote.ssh import channels, time_limits
 from runbook.remote.ssh.connection import Gateway, connect, reason_of
 from runbook.remote.ssh.heartbeat import BEAT, Watchdog
@@ -146,7 +147,8 @@ class SshSession:
         return connection
 
     def _connected(self, timeout: float) -> fabric.Connection:
-        return self._gateway.connect(self.login, timeout) if self._gateway else connect(self.login, timeout)
+        with trace.span(self.name, lambda: f"log in as {self.login}"):
+            return self._gateway.connect(self.login, timeout) if self._gateway else connect(self.login, timeout)
 
     @property
     def _is_connected(self) -> bool:
@@ -193,6 +195,19 @@ class SshSession:
         host's shell does not run the script as a POSIX shell must.
         """
         pieces = list(pieces)
+        with trace.span(self.name, lambda: _subject(pieces)) as span:
+            transcript = self._execute(pieces, deadline, on_mark, environment, exclusive)
+            span.status = f"exit status {max((frame.status or 0 for frame in transcript.frames.values()), default=0)}"
+        return transcript
+
+    def _execute(
+        self,
+        pieces: list[Piece],
+        deadline: float,
+        on_mark: Callable[[str, str], None] | None,
+        environment: str,
+        exclusive: bool,
+    ) -> Transcript:
         marker = new_marker()
         if exclusive:
             environment += exclusive_prologue(max(1, int(_left(deadline)) - 2))
@@ -328,7 +343,10 @@ class SshSession:
         `deadline` bounds silence: it moves whenever bytes were sent, so the call may return long after it.
         """
         total = artifact_size(upload)
-        with self._limited(deadline, TranscriptReader("")) as watchdog:
+        with (
+            trace.span(self.name, lambda: f"upload {upload.local.name}"),
+            self._limited(deadline, TranscriptReader("")) as watchdog,
+        ):
 
             def progress(done: int, total: int) -> None:
                 watchdog.renew()
@@ -374,7 +392,9 @@ class SshSession:
             ) from error
 
     def _sha256_of(self, path: str, deadline: float) -> str:
-        frame = self.execute([Piece("0", f"sha256sum < {quote(path)}")], deadline).frames["0"]
+        frame = self.execute([Piece("0", f"sha256sum < {quote(path)}", subject="check an upload")], deadline).frames[
+            "0"
+        ]
         return frame.out.partition(" ")[0]
 
     # errors
@@ -430,6 +450,11 @@ class SshSession:
             "check the host (load, disk, a hanging mount), then run again; completed steps are skipped",
             transcript,
         )
+
+
+def _subject(pieces: Iterable[Piece]) -> str:
+    """Return what an execution is for. Its scripts are not quoted, because they may hold secrets."""
+    return first(list(dict.fromkeys(piece.subject for piece in pieces if piece.subject)), 12) or "run a script"
 
 
 def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:

@@ -20,6 +20,8 @@ from dataclasses import dataclass, field
 from runbook.facts.docker import LEAVE_STOPPED
 from runbook.facts.lines import Facts as Facts
 from runbook.facts.lines import facts as facts
+from runbook.remote.ssh.script_text import MAIN as MAIN
+from runbook.remote.ssh.script_text import marked as marked
 
 # Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end line
 # of a piece and the begin line of the next one are written together; the output of a short piece is part of the same
@@ -86,7 +88,7 @@ def question(script: str) -> str:
 
     If systemd listens on Docker's socket, any client that connects starts Docker (systemd.socket(5)).
     """
-    return f"{LEAVE_STOPPED}{script}" if "docker" in script else script
+    return f"{LEAVE_STOPPED}{marked(script)}" if "docker" in script else script
 
 
 @dataclass(frozen=True)
@@ -95,7 +97,7 @@ class Piece:
 
     The output is sent while the piece runs. Only the standard output of a `short` piece, such as a probe, is sent in
     one packet when the piece ends, with exactly one newline at its end. `setup` is sh text that runs first, in the
-    parent shell: the variables that it sets remain for the later pieces.
+    parent shell: the variables that it sets remain for the later pieces. `subject` names the piece in the trace.
     """
 
     key: str
@@ -103,6 +105,7 @@ class Piece:
     must_succeed: bool = False
     short: bool = False
     setup: str = ""
+    subject: str = field(default="", kw_only=True, compare=False)
 
 
 @dataclass
@@ -112,6 +115,11 @@ class Frame:
     out: str = ""
     err: str = ""
     status: int | None = None
+
+    @property
+    def printed(self) -> str:
+        """Standard output, then standard error."""
+        return "\n".join(filter(None, (self.out.strip("\n"), self.err.strip("\n"))))
 
 
 @dataclass

@@ -19,6 +19,7 @@ import paramiko
 from runbook._util.wording import duration, size
 from runbook.errors import HostTimeout, HostUnreachable, StepFailed
 from runbook.events import emit_progress
+from runbook.remote import executions, trace
 from runbook.remote.ssh import channels
 from runbook.remote.ssh.connection import reason_of
 from runbook.remote.ssh.heartbeat import BEAT, BEATING
@@ -94,12 +95,14 @@ def write_stream(
     If `chunks` raises an error or the connection is cut, the script sees an early end of its input. So before it puts
     anything in place, it must call the sh function `input_complete`, which fails unless all input has been read.
     `exclusive`: wait for other scripts that change the host. The caller calls `begin_change`.
+    The record gets the script and its status, but neither input nor output, which are data.
 
     Raises what `read_stream` and `chunks` do, and StepFailed if the script ends before all input was sent.
     """
     prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
     printed = _Excerpt()
     with _Stream(session, label, total, silence) as stream:
+        stream.record(script)
         channel = stream.start(with_input(script), prologue)
         # Until the script runs, the shell may read ahead, and would take the input for more of the script.
         while not (stream.has_begun or stream.has_ended):
@@ -148,12 +151,12 @@ class Dialogue:
         self._stream = stream = _Stream(session, label, 0, silence)
         self._printed = bytearray()
         prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
-        self._channel = stream.start(f"{TAKE_INPUT}{script}", prologue)
         try:
+            stream.start(f"{TAKE_INPUT}{script}", prologue)
             while not (stream.has_begun or stream.has_ended):
                 self._printed += stream.receive(wait=True)
-        except BaseException:
-            self.close()  # or the script would get the host's lock later, and keep it
+        except BaseException as error:
+            stream.close(error)  # or the script would get the host's lock later, and keep it
             raise
 
     def announce(self, label: str) -> None:
@@ -181,7 +184,7 @@ class Dialogue:
 
     def close(self) -> None:
         """End the script's input and output."""
-        channels.close(self._channel)
+        self._stream.close()
 
 
 def with_input(script: str) -> str:
@@ -232,13 +235,32 @@ class _Stream:
         self._active = time.monotonic()
         self._is_started = self._is_past_output = False
         self.has_begun = self.has_ended = False
+        self._span: trace.Span | None = trace.Span(session.name, lambda: label)
+        self._execution: executions.Execution | None = None
+        self._status: int | None = None
 
     def __enter__(self) -> _Stream:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self.close(error)
+
+    def record(self, script: str) -> None:
+        """Record the script of a change, and its status when the stream is closed. Raises RecordError."""
+        self._execution = executions.sending(self._session.name, self._label, script)
+
+    def close(self, error: BaseException | None = None) -> None:
+        """End the script's input and output. `error` is what has ended the stream. A second call does nothing."""
         if self._is_started:
             channels.close(self._channel)
+        span, self._span = self._span, None
+        if span is None:
+            return
+        if self._status is not None:
+            span.status = f"exit status {self._status}"
+        span.end(error)
+        if self._execution is not None and self._status is not None:
+            self._execution.end(self._status)
 
     @property
     def is_over(self) -> bool:
@@ -363,6 +385,7 @@ class _Stream:
             if self._channel.exit_status == -1:
                 raise self._cut("the script ended without an exit status")
             raise self._session.broken_off(self._channel.exit_status & 0xFF, transcript)
+        self._status = frame.status
         if frame.status:
             message = mask(frame.err.strip())[-2000:] or "no message"
             raise StepFailed(f"{self.place}: exit status {frame.status}: {message}")

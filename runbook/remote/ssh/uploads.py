@@ -10,7 +10,7 @@ import paramiko
 from runbook._util.hashing import file_sha256
 from runbook.errors import StepFailed
 from runbook.events import emit_progress
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.remote.ssh.state_directory import FSYNC, Upload, state_path
 
 Progress = Callable[[int, int], None]
@@ -109,5 +109,5 @@ if [ "${{s%% *}}" != {upload.sha256} ]; then
 fi
 chown 0:0 "$dst.part"; chmod 0644 "$dst.part"
 {FSYNC} of="$dst.part"
-mv -fT "$dst.part" "$dst"
+{MAIN}mv -fT "$dst.part" {quote(upload.remote)}
 """

@@ -15,6 +15,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from runbook._util.hashing import sha256
+from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.facts import Unknown
 from runbook.facts.files import text_of
@@ -22,7 +23,7 @@ from runbook.remote.changing import begin_change
 from runbook.remote.checks import CheckResult
 from runbook.remote.engine.targets import NOT_SELECTED
 from runbook.remote.first_pass import require_fresh_facts
-from runbook.remote.hosts import Hosts
+from runbook.remote.hosts import Hosts, Output
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.site import Site
@@ -96,20 +97,22 @@ class RememberedDrill:
         return result
 
     def _forget(self) -> None:
-        self._begin_change()
-        self.hosts.managed().run_checked(f"rm -f {quote(self._path)}")
+        for host, output in self._change(f"rm -f {quote(self._path)}").items():
+            if not output.ok:
+                raise output.error or StepFailed(f"{host}: could not remove the note of the drill: {output.failure()}")
 
     def _write(self, note: DrillNote) -> None:
         content = heredoc(note.model_dump_json().encode())
         script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
-        self._begin_change()
-        for host, output in self.hosts.managed().run(script).items():
+        for host, output in self._change(script).items():
             if not output.ok:
                 emit_note(Note.warning(f"{host}: could not note the drill, so it may run again: {output.failure()}"))
 
-    def _begin_change(self) -> None:
+    def _change(self, script: str) -> dict[str, Output]:
+        label = f"note of the drill '{self.claim}'"
         for host in self.hosts.managed():
-            begin_change(host.name, f"note of the drill '{self.claim}'")
+            begin_change(host.name, label)
+        return self.hosts.managed().run_recorded(label, script)
 
     @property
     def _note(self) -> DrillNote | None:

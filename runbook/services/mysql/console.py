@@ -11,9 +11,11 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 
 from runbook._util.concurrency import poll
 from runbook.errors import NotReady, StepFailed
+from runbook.remote.executions import Execution, Language
 from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import mask
 from runbook.services.mysql.client import CONNECT_TIMEOUT
@@ -57,6 +59,10 @@ _ERROR = re.compile(r"ERROR (\d+)(?: \(\w+\))?(?: at line \d+)?: (.*)")
 _VALUES = re.compile(r" near .*|(?<=Duplicate entry) .*|(?<= value)[: ].*")
 
 
+_RECORDED = re.compile(r"(?m)^(?:RENAME TABLE|DROP|TRUNCATE|(?:CREATE|ALTER) DATABASE|SET GLOBAL) [^'\"\n]*;$")
+"""The statements that remove or replace data. They consist of names, whereas others may quote rows or passwords."""
+
+
 class SqlFailed(StepFailed):
     """A statement failed with the error `number`. `reason` quotes neither the statement nor a value."""
 
@@ -95,12 +101,17 @@ class SqlConsole:
         self._dialogue: Dialogue | None = None
         self._pending = bytearray()
         self._is_lost = False
+        self._executions: list[Execution] = []
 
     def __enter__(self) -> SqlConsole:
         return self
 
     def __exit__(self, *error: object) -> None:
         self.close()
+        # Only now: a full disk must not keep a restore from putting its tables back, nor prolong its locks.
+        executions, self._executions = self._executions, []
+        for execution in executions:
+            execution.record_afterwards()
 
     def close(self) -> None:
         """End the session, with its transaction and its locks."""
@@ -116,7 +127,8 @@ class SqlConsole:
 
     def rows(self, statements: str) -> list[list[str]]:
         """Execute statements, each with its semicolon, and return their rows. NULL is returned as `NULL`."""
-        lines = decoded(b"".join(self.output([encoded(statements)]))).split("\n")[:-1]
+        with self._recording(statements):
+            lines = decoded(b"".join(self.output([encoded(statements)]))).split("\n")[:-1]
         return [[_unescaped(value) for value in line.split("\t")] for line in lines]
 
     def attempt(self, statements: str) -> str:
@@ -129,13 +141,30 @@ class SqlConsole:
 
     def until_failure(self, steps: Sequence[str]) -> tuple[int, SqlFailed | None]:
         """Execute steps that return no rows in one request. Return how many succeeded, and the error of the next."""
-        printed = bytearray()
+        printed, statements = bytearray(), "".join(f"{step}\nSELECT 1;\n" for step in steps)
         try:
-            for chunk in self.output([encoded("".join(f"{step}\nSELECT 1;\n" for step in steps))]):
-                printed += chunk
+            with self._recording(statements):
+                for chunk in self.output([encoded(statements)]):
+                    printed += chunk
         except SqlFailed as error:
             return min(printed.count(b"1"), len(steps) - 1), error
         return len(steps), None
+
+    @contextmanager
+    def _recording(self, statements: str) -> Iterator[None]:
+        """Keep the statements of a request that `_RECORDED` matches, and its result, for the record."""
+        lines = _RECORDED.findall(statements.partition("\nDELIMITER ")[0])  # what follows is the body of a program
+        if not lines:
+            yield
+            return
+        execution = Execution(self.server.session.name, "MySQL", mask("\n".join(lines)), Language.SQL)
+        self._executions.append(execution)
+        try:
+            yield
+        except SqlFailed as error:
+            execution.take(None if error.number in LOST else error.number, error.reason)
+            raise
+        execution.take(0, "")
 
     def output(self, statements: Iterable[bytes]) -> Iterator[bytes]:
         """Execute statements, and yield what the client prints: a line for each row, with tabs between its values."""

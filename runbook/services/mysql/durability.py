@@ -116,7 +116,7 @@ class DurabilityTest:
             written = checks.write_row(session, record, place.task)
         began = time.monotonic()
         event = f"docker kill {place.container} on {place.host} at {datetime.now(UTC):%H:%M:%S} UTC"
-        output = self.hosts.only(place.host).run(f"docker kill {quote(container.id)}")[place.host]
+        output = self.hosts.only(place.host).run_recorded(STEP, f"docker kill {quote(container.id)}")[place.host]
         if output.error is not None:
             event += f" (unknown whether it was executed: {output.error.message})"
         if output.ok or output.error is not None:

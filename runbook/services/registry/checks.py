@@ -32,7 +32,7 @@ from runbook.remote.probes import values
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.routes import route_note
-from runbook.remote.ssh.shell import decoded, heredoc, quote
+from runbook.remote.ssh.shell import MAIN, decoded, heredoc, quote
 from runbook.secrets import mask
 from runbook.services.registry import trust
 from runbook.services.registry.certificate import Certificate
@@ -356,8 +356,9 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     repository, version = _repository_and_version(tag)
     if conflict := name_conflict(here, tag, name, repository, version):
         raise _RoundTripFailed(conflict, "give the image another tag in the parameters, or delete the other image")
-    begin_change(*_host_and_label(site, tag))
-    ((host, output),) = here.run(round_trip_script(site, tag, name), deadline=DEADLINE).items()
+    host, label = _host_and_label(site, tag)
+    begin_change(host, label)
+    ((host, output),) = here.run_recorded(label, round_trip_script(site, tag, name), DEADLINE).items()
     commands = {command.name: command for command in _commands(output)}
     for command in commands.values():
         result = command.digest or command.last_line or f"{tag} is also {name}"
@@ -493,7 +494,7 @@ class DockerCommand:
 
 def _pull(host: Hosts, name: str, digest: str) -> CheckOutcome:
     """Pull the image `name` on one host, and check that it has this digest."""
-    (output,) = host.run(pull_script(host.site, name), deadline=DEADLINE).values()
+    (output,) = host.run_recorded(f"pull {name}", pull_script(host.site, name), DEADLINE).values()
     commands = _commands(output)
     if commands and commands[0].status == 0 and commands[0].digest == digest:
         return CheckOutcome(True, digest)
@@ -536,7 +537,7 @@ def _docker_commands(site: Site, commands: Sequence[tuple[str, str]]) -> str:
     `commands` are pairs of a name for the result and the command. The client is logged in if the registry has a user.
     """
     lines = [BEATING + _CLIENT.format(config=heredoc(client_config(site).encode()))]
-    return "\n".join([*lines, *(f"try {name} {command}" for name, command in commands), ""])
+    return "\n".join([*lines, *(f"{MAIN}try {name} {command}" for name, command in commands), ""])
 
 
 def client_config(site: Site) -> str:
@@ -563,6 +564,7 @@ try() {{
   name=$1; shift
   output=$(while_printing 120 merged "$@"); status=$?
   echo "command=$name $status $(printf '%s' "$output" | base64 -w 0)"
+  printf '%s\\n' "$output" >&2
   [ $status -eq 0 ] || exit 0
 }}"""
 

@@ -11,6 +11,7 @@ import time
 from dataclasses import dataclass
 
 from runbook.errors import ConnectionCut, EndpointTimeout, EndpointUnreachable, NotReady, UnexpectedAnswer
+from runbook.remote import trace
 from runbook.remote.ssh.routes import open_connection
 from runbook.secrets import mask
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT
@@ -25,7 +26,10 @@ def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER
     member = f"ZooKeeper at {address}:{port}"
     received = b""
     try:
-        with open_connection(address, port, timeout) as connection:
+        with (
+            trace.span(f"{address}:{port}", lambda: f"ZooKeeper's {word}"),
+            open_connection(address, port, timeout) as connection,
+        ):
             deadline = time.monotonic() + timeout
             connection.sendall(word.encode())
             while True:

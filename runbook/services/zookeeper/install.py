@@ -18,7 +18,7 @@ from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.shell import MAIN, heredoc, quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component
@@ -55,7 +55,7 @@ user=$(member_user); parent=${{home%/*}}/
 mkdir -p "$parent"; stage=$(mktemp -d "$parent.runbook.XXXXXX")
 trap 'rm -rf "$stage"' EXIT
 trap 'exit 1' HUP INT TERM
-tar -xzf {archive} -C "$stage" --strip-components=1 --no-same-owner
+{main}tar -xzf {archive} -C "$stage" --strip-components=1 --no-same-owner
 chmod -R go-w,a+rX "$stage"
 staged() {{ case $1 in ("$home"/*) echo "$stage${{1#"$home"}}";; (*) echo "$1";; esac; }}
 c=$(staged "$conf"); mkdir -p "$c" "$stage/conf"
@@ -154,6 +154,7 @@ class Installation(FactStep):
         environment = f"ZOO_LOG_DIR={quote(self.site.zookeeper.log_dir)}\nZOOPIDFILE={quote(pid_file(self.site))}\n"
         return process.functions(self.site) + _INSTALL.format(
             archive=quote(self._upload.remote),
+            main=MAIN,
             zoo_cfg=heredoc(_ZOO_CFG),
             environment=heredoc(environment.encode()),
             sha256=self._upload.sha256,

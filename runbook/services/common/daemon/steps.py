@@ -15,7 +15,7 @@ from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.restartable import DaemonReading
 from runbook.remote.engine.step import ANYTHING
-from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.shell import MAIN, heredoc, quote
 from runbook.services.common.daemon.costs import (
     Cost,
     activating,
@@ -94,7 +94,7 @@ class BlockUnitStart(_StartBlock):
         directory = quote(self.path.rpartition("/")[0])
         return (
             f"set -e\nmkdir -p {directory}\ncd {directory}\n"
-            f"base64 -d > .new {heredoc(self._content)}\nmv -f .new {quote(self.path)}\n"
+            f"base64 -d > .new {heredoc(self._content)}\n{MAIN}mv -f .new {quote(self.path)}\n"
             "systemctl daemon-reload\n"
         )
 

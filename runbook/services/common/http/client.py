@@ -47,6 +47,7 @@ from runbook.errors import (
     TunnelFailed,
     UnexpectedAnswer,
 )
+from runbook.remote import executions, trace
 from runbook.remote.presence import cause_of
 from runbook.secrets import mask
 from runbook.services.common.http.routed_pools import RoutedPools, connected_at
@@ -58,6 +59,7 @@ SUCCESS = range(200, 300)
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 _MAX_HOPS = 5
 _EXCERPT = 300  # characters of an answer in a message
+_READING = ("GET", "HEAD", "OPTIONS")
 _CHUNK = 1 << 20  # bytes per read
 _KEPT = 10  # idle connections per host and port
 _HEADERS = dict(default_headers())
@@ -290,20 +292,12 @@ class Endpoint(HttpClient):
         silence = pause or self.timeouts.read
         try:
             request = _prepared(method, url, auth, **content)
-            response = self._pools.connection_from_url(str(request.url)).urlopen(
-                method,
-                request.path_url,
-                request.body,
-                _header_lines(request.headers),
-                retries=False,
-                redirect=False,
-                assert_same_host=False,
-                timeout=urllib3.Timeout(connect=self.timeouts.connect, read=silence),
-                preload_content=False,
-            )
-            response.url = request.url
+            execution = self._record(request, content.get("json"))
+            response = self._send(request, silence)
             self._responses.add(response)
             try:
+                if execution is not None:
+                    execution.end(response.status)
                 yield response
             finally:
                 self._responses.discard(response)
@@ -313,6 +307,34 @@ class Endpoint(HttpClient):
             raise self._named_error(error, url, silence) from error
         except TunnelFailed as error:
             raise type(error)(f"{self._service(url)}: {error.message}", error.hint) from error
+
+    def _record(self, request: requests.PreparedRequest, body: Any) -> executions.Execution | None:
+        """Record a request that may change something, before it is sent. Raises RecordError."""
+        if request.method in _READING:
+            return None
+        has_data = body is None and request.body is not None
+        line = f"{request.method} {redact_url(str(request.url))}"
+        return executions.requesting(self.name or self.address, line, body, has_data=has_data)
+
+    def _send(self, request: requests.PreparedRequest, silence: float) -> BaseHTTPResponse:
+        """Send a request, and return the response when its headers have arrived."""
+        url = str(request.url)
+        parts = urlsplit(url)
+        with trace.span(_origin(parts), lambda: f"{request.method} {parts.path}") as span:
+            response = self._pools.connection_from_url(url).urlopen(
+                str(request.method),
+                request.path_url,
+                request.body,
+                _header_lines(request.headers),
+                retries=False,
+                redirect=False,
+                assert_same_host=False,
+                timeout=urllib3.Timeout(connect=self.timeouts.connect, read=silence),
+                preload_content=False,
+            )
+            span.status = f"HTTP {response.status}"
+        response.url = url
+        return response
 
     def _trusts(self, parts: SplitResult) -> bool:
         """Return whether a URL may get the credentials: one of this service, and no step down from HTTPS."""

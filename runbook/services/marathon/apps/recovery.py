@@ -30,7 +30,7 @@ from runbook.remote.engine.change import Change
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.shell import MAIN, facts, quote
 from runbook.secrets import mask
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.definitions import App, app_id, app_of_task, docker_of
@@ -106,8 +106,9 @@ class CrashDrill:
 
         This is not a `Step`, because there is no desired state: Marathon replaces the task.
         """
-        begin_change(self.host, f"kill the process of {self.task['id']}")
-        output = hosts.only(self.host).run(self.script(), deadline=30.0)[self.host]
+        label = f"kill the process of {self.task['id']}"
+        begin_change(self.host, label)
+        output = hosts.only(self.host).run_recorded(label, self.script(), deadline=30.0)[self.host]
         if output.error is not None:
             raise output.error
         pid = facts(output.stdout).get("killed") if output.ok else None
@@ -124,7 +125,7 @@ class CrashDrill:
         """
         lines = (f"{shell}\0-c\0{self.app['cmd']}\0" for shell in ("sh", "/bin/sh"))
         digests = "|".join(sha256(line.encode()) for line in lines)
-        return _CRASH.format(task=quote(f"MESOS_TASK_ID={self.task['id']}"), digests=digests)
+        return _CRASH.format(task=quote(f"MESOS_TASK_ID={self.task['id']}"), digests=digests, main=MAIN)
 
     def replaced(self, app: App, pid: int) -> CheckOutcome:
         """Check that the killed task is gone, that it was replaced, and that as many tasks run as before.
@@ -177,7 +178,7 @@ for f in $(grep -lzxF {task} /proc/[0-9]*/environ 2>/dev/null); do
   s=$(sha256sum < "/proc/$2/cmdline" 2>/dev/null)
   case ${{s%% *}} in ({digests}) continue ;; esac
   group=$pid; [ "$3" != "$pid" ] || group=-$pid
-  kill -s KILL -- "$group" && echo "killed=$pid"
+  {main}  kill -s KILL -- "$group" && echo "killed=$pid"
   exit
 done
 echo "no process on this host has it" >&2

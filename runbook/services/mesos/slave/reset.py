@@ -17,7 +17,7 @@ from runbook.remote.checks import Precondition
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.gates.tasks import TaskListing
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of
@@ -183,7 +183,10 @@ class EndLeftoverTasks(FactStep):
     def script(self, change: Change) -> str:
         processes = " ".join(action for action in change.actions if ":" in action)
         containers = " ".join(action for action in change.actions if ":" not in action)
-        return _END_EXECUTORS.format(rounds=self.GRACE * 5) + f"end_executors {quote(containers)} {quote(processes)}\n"
+        return (
+            _END_EXECUTORS.format(rounds=self.GRACE * 5)
+            + f"{MAIN}end_executors {quote(containers)} {quote(processes)}\n"
+        )
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,77 @@
+"""Commands that an operator runs from a cell. No one knows what they change, so the record names each."""
+
+from __future__ import annotations
+
+import inspect
+import traceback
+from collections.abc import Collection, Iterable, Mapping
+from types import CodeType
+from typing import TYPE_CHECKING
+
+from runbook._util.wording import first
+from runbook.errors import ParameterError, Problem
+from runbook.events import Note, emit
+from runbook.remote.first_pass import require_fresh_facts
+from runbook.remote.ssh import script_text
+from runbook.secrets import mask
+
+if TYPE_CHECKING:
+    from runbook.remote.hosts import Output
+    from runbook.site import Site
+    from runbook.views.tables import Table
+
+LABEL = "own command"
+"""What the record has in the place of a step's label."""
+NAMED = 100
+"""Maximum number of characters of a command in a note or a caption."""
+
+
+def is_called_by_operator(through: Collection[CodeType]) -> bool:
+    """Return whether the caller was reached from a cell or a program, with no code of this package but `through`.
+
+    The package calls the sections of all chapters and their checks, so the readings of those do not count.
+    """
+    here = inspect.currentframe()
+    for frame, _ in traceback.walk_stack(here.f_back if here else None):
+        module = frame.f_globals.get("__name__", "")
+        if module == "__main__" and frame.f_code.co_name == "<module>":  # below a cell, there is only the kernel
+            break
+        if module.startswith("runbook.") and frame.f_code not in through:
+            return False
+    return True
+
+
+def hosts_named(site: Site, names: str | Iterable[str]) -> list[str]:
+    """Return the hosts that have one of these names or roles; all hosts without any. Raises ParameterError."""
+    wanted = {names} if isinstance(names, str) else set(names)
+    known = dict.fromkeys([*(host.name for host in site.hosts), *(role for host in site.hosts for role in host.roles)])
+    if unknown := sorted(wanted - known.keys()):
+        message = f"{unknown[0]!r} is no host or role of {site.name}"
+        raise ParameterError([Problem(site.file, 0, "hosts", message, f"name some of: {first(list(known), 30)}")])
+    return [host.name for host in site.hosts if not wanted or wanted & {host.name, *host.roles}]
+
+
+def announce(script: str, hosts: list[str]) -> None:
+    """Note a command that is about to run, and forget the facts that it may outdate. Raises RecordError."""
+    require_fresh_facts()
+    text = f"a command of the operator may have changed {first(hosts, 20)}: {_named(script)}"
+    emit(**Note.warning(text).event(), own_command=True)
+
+
+def answers(script: str, outputs: Mapping[str, Output]) -> Table:
+    """Return a row for each different answer, with the hosts that gave it."""
+    import pandas as pd
+
+    from runbook.views.tables import Table
+
+    hosts: dict[tuple[str, str], list[str]] = {}
+    for host, output in outputs.items():
+        status = "no answer" if output.status is None else str(output.status)
+        hosts.setdefault((status, output.printed), []).append(host)
+    rows = [(", ".join(names), status, mask(printed)) for (status, printed), names in hosts.items()]
+    return Table(pd.DataFrame(rows, columns=["hosts", "status", "output"]), _named(script), literal=("output",))
+
+
+def _named(script: str) -> str:
+    line = "; ".join(filter(None, map(str.strip, script_text.shown(script).splitlines())))
+    return line if len(line) <= NAMED else f"{line[:NAMED]}…"

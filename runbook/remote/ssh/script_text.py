@@ -1,0 +1,69 @@
+"""The text of a script as people see it: without its payloads and secrets, and with the lines that matter.
+
+Everything that is shown was sent. What is left out is decided by the script's syntax alone, so it also holds for the
+scripts of a user's steps, and for secrets that the parameters do not declare.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import lru_cache
+
+from runbook.secrets import MASK, mask, redact
+
+MAIN = "# the change:\n"
+"""A comment that a script puts before each line that makes its change, apart from preparations and checks."""
+CONTENT, HASH = "‹content›", "‹hash›"
+"""What stands in the place of a payload, and of a SHA-256: that of a short file can reveal a password in it."""
+KEPT = 2000
+"""Characters that are kept of the beginning of a long output, and of its end."""
+
+# The delimiter may be quoted a second time, if the script passes a part of itself to another shell.
+_HERE_DOCUMENT = re.compile(r"""(?m)((?<!<)<<-?[ \t]*['"\\]*([A-Za-z_]\w*).*\n)(?:.*\n)*?(\t*\2['"]*$)""")
+_HERE_STRING = re.compile(r"""(<<<[ \t]*)(?:'[^']*'|"(?:[^"\\]|\\.)*"|[^\s;&|])+""")
+_EXPORTED = re.compile(r"""(\bexport[ \t]+[^\s=;]+=)(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^\s;&|])+""")
+_DECODED = re.compile(r"""(?<=[\s'"])(?:[A-Za-z0-9+/]{4}\n?)+[A-Za-z0-9+/=]{0,4}(?=\n?['"]?[ \t]*\|[ \t]*base64\b)""")
+_BASE64 = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}(?:\n[A-Za-z0-9+/]{2,76}={0,2}$)*", re.MULTILINE)
+_SHA256 = re.compile(r"(?<![0-9a-f])(?<!sha256:)[0-9a-f]{64}(?![0-9a-f])")  # with that prefix it names an image
+
+
+def marked(script: str) -> str:
+    """Return a script that has `MAIN`, so that its lines can be found after others were put before them."""
+    return script if MAIN in script else f"{MAIN}{script}"
+
+
+def shown(script: str) -> str:
+    """Return a script without here-documents, Base64 that it decodes, hashes, exported values and secrets."""
+    text = _HERE_DOCUMENT.sub(rf"\1{CONTENT}\n\3", script) if "<<" in script else script
+    if "base64" in text:
+        text = _DECODED.sub(CONTENT, text)
+    return redact(_masked(_SHA256.sub(HASH, redact(text))))
+
+
+@lru_cache(maxsize=256)  # by now, the script of a step is the same on most hosts
+def _masked(script: str) -> str:
+    return mask(_EXPORTED.sub(rf"\1{MASK}", _HERE_STRING.sub(rf"\1{CONTENT}", script)))
+
+
+def shown_output(output: str) -> str:
+    """Return what a script printed, without hashes, Base64 and secrets. Of a long text, the middle is left out."""
+    if not (output := output.strip("\n")):
+        return ""
+    text = _BASE64.sub(_unless_digest, _SHA256.sub(HASH, mask(output)))
+    if len(text) <= 3 * KEPT:
+        return text
+    return f"{text[:KEPT]}\n‹{len(text) - 2 * KEPT:,} characters left out›\n{text[-KEPT:]}"
+
+
+def _unless_digest(match: re.Match[str]) -> str:
+    return match[0] if match.string.endswith("sha256:", 0, match.start()) else CONTENT
+
+
+def main_lines(script: str) -> list[str]:
+    """Return the first command after each `MAIN`, or else the first of the script."""
+    parts = script.split(MAIN)
+    lines = []
+    for part in parts[1:] or parts:
+        commands = (line.strip() for line in part.splitlines())
+        lines.append(next((line for line in commands if line not in ("", "set -e") and line[0] != "#"), ""))
+    return list(dict.fromkeys(filter(None, lines)))
