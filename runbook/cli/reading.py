@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import zip_longest
 from pathlib import Path
@@ -30,13 +30,16 @@ from runbook.cli.common import (
     point_in_time,
     print_briefing,
     print_json,
+    print_lines,
     print_table,
     record_path,
     table_console,
 )
+from runbook.views.lines import Line, paragraphs
 from runbook.views.terminal import SafeConsole
 
 if TYPE_CHECKING:
+    from runbook.records.history import History
     from runbook.records.listing import RecordRow
 
 COUNTS = ("changed", "failed", "checks", "drift")
@@ -77,33 +80,88 @@ outputs_argument = click.argument(
     metavar="TEXT",
     help="Only records with this outcome, for instance drift or 'would change'.",
 )
-@names_option("--hosts", "--host", help="Only records in which steps ran on one of these hosts.")
+@names_option("--hosts", "--host", help="Only records with steps on one of these hosts. The counts are theirs.")
 @click.option(
     "--since",
     type=point_in_time,
     metavar="TIME",
     help="Only records that began since a date (2026-11-30) or an age (7d, 12h).",
 )
-@click.option("--text", help="Only records whose steps, checks, notes or errors contain this text.")
+@click.option("--until", type=point_in_time, metavar="TIME", help="Only records that began before a date or an age.")
+@click.option("--text", help="Only records whose steps, scripts, checks, notes or errors contain this text.")
+@click.option(
+    "--changed",
+    is_flag=True,
+    help="List each change instead, with its operator, approvers and the commit of the parameters.",
+)
 @json_option
-def list_records(outputs: Path, as_json: bool, hosts: Sequence[str], text: str | None, **criteria: Any) -> None:
-    """List the records in OUTPUTS, oldest first.  [default: outputs]"""
+def list_records(
+    outputs: Path, as_json: bool, hosts: Sequence[str], text: str | None, changed: bool = False, **criteria: Any
+) -> None:
+    """List the records in OUTPUTS, oldest first.  [default: outputs]
+
+    \b
+    The history of one host, with its drains and restores:
+      runbook record list --changed --host node2 --since 30d
+    """
     import msgspec
 
     from runbook.records import index, listing
 
     close_dead(outputs)
+    period = {name: criteria.pop(name, None) for name in ("since", "until")}
     # The row of an open record has the outcome that it would get if it were closed now, which is usually `died`.
     rows = [row if row.closed else msgspec.structs.replace(row, outcome="") for row in index.rows(outputs)]
+    if changed or hosts:
+        for row in (row for row in rows if row.problem):
+            echo(f"warning: left out: {row.problem}", err=True)
     rows = [row for row in rows if listing.matches(row, **criteria)]
-    if hosts:
-        rows = [row for row in rows if any(listing.matches(row, host=host) for host in hosts)]
     if text is not None:
         rows = [row for row in rows if listing.contains(outputs / row.record, text)]
+    if changed:
+        _list_changes(outputs, rows, hosts, as_json, **period)
+        return
+    rows = [row for row in rows if listing.matches(row, **period)]
+    if hosts:
+        counted = (listing.on_hosts(row, history, hosts) for row, history in _histories(outputs, rows))
+        rows = [row for row in counted if row is not None]
     if as_json:
         print_json(msgspec.to_builtins(rows))
     else:
         _print_list(rows)
+
+
+def _histories(outputs: Path, rows: Iterable[RecordRow]) -> Iterator[tuple[RecordRow, History]]:
+    """Yield the records that can be read, and warn of the others: an audit must not miss them silently."""
+    from runbook.errors import RecordError
+    from runbook.records.record import history_of
+
+    for row in (row for row in rows if not row.problem):
+        try:
+            yield row, history_of(outputs / row.record)
+        except RecordError as error:
+            echo(f"warning: left out: {error.message}", err=True)
+
+
+def _list_changes(
+    outputs: Path,
+    rows: Sequence[RecordRow],
+    hosts: Sequence[str],
+    as_json: bool,
+    since: datetime | None,
+    until: datetime | None,
+) -> None:
+    from runbook.records.host_history import ChangeFilter
+
+    wanted = ChangeFilter(hosts, since, until)
+    # A record that began earlier may have been resumed within the period.
+    rows = [row for row in rows if not (since and row.finished and datetime.fromisoformat(row.finished) < since)]
+    runs = [run for _, history in _histories(outputs, rows) for run in wanted.runs(history)]
+    runs.sort(key=lambda run: run.changes[0].time)
+    if as_json:
+        print_json([run.row() for run in runs])
+        return
+    print_lines(paragraphs(*(list(run.lines()) for run in runs)) or [Line("no change is on record")])
 
 
 def _print_list(rows: Sequence[RecordRow]) -> None:

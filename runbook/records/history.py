@@ -15,6 +15,7 @@ from runbook import outcomes
 from runbook.outcomes import Outcome
 from runbook.records import lock_notes
 from runbook.records.journal import Entry
+from runbook.records.machines import Machines
 from runbook.records.planned_changes import count_changes
 from runbook.records.section_history import SectionHistory, expected_gates, last_runs
 from runbook.remote.modes import Mode, Status, Verdict
@@ -157,8 +158,11 @@ class History:
     """Those of the `notes` that only an earlier attempt has made."""
     conclusion: Entry = field(default_factory=dict)
     """The last conclusion of the last attempt, if any (`runbook.records.conclusion`)."""
+    parameter_sources: dict[int, Entry] = field(default_factory=dict)
+    """By attempt, the parameter `file`, its git `commit` and whether it was `dirty`; since format 6."""
     scripts: dict[str, str] = field(default_factory=dict, repr=False)
     """The text of each script and request by its key, since format 6 (`runbook.remote.executions`)."""
+    _machines: Machines | None = field(default=None, init=False, repr=False, compare=False)
 
     @classmethod
     def of(cls, entries: Iterable[Entry]) -> History:
@@ -263,6 +267,22 @@ class History:
     @property
     def hosts(self) -> list[str]:
         return [host["name"] for host in self.opened["parameters"]["hosts"]]
+
+    def machines_of(self, step: Entry) -> Sequence[str]:
+        """Return the machines that a step concerns. Most steps of a service, such as an app, concern none."""
+        if self._machines is None:
+            self._machines = Machines.of(self.opened["parameters"])
+        return self._machines.of_step(step) if self.format >= 6 else self._machines.of_earlier_step(step)
+
+    def describe_parameters(self, attempt: int) -> str:
+        """Return the parameter file of an attempt with its commit, as far as the record has them."""
+        source = self.parameter_sources.get(attempt)
+        if source is None:
+            return f"{self.inputs.get('site_file') or 'a file'}, whose commit this record does not have"
+        if source["commit"] is None:
+            return f"{source['file']}, not under git"
+        changes = ", with uncommitted changes" if source["dirty"] else ""
+        return f"{source['file']} at commit {source['commit'][:12]}{changes}"
 
     @property
     def counts(self) -> dict[str, int]:
@@ -404,6 +424,9 @@ class History:
     def _begin_attempt(self, number: int, entry: Entry) -> None:
         who = (entry["operator"], entry["commit"], entry["dirty"])
         self.attempts.append(Attempt(number, entry["time"], *who, entry.get("accepted", ())))
+        self._machines = None
+        if "parameter_source" in entry:
+            self.parameter_sources[number] = entry["parameter_source"]
         for chapter, chosen in entry.get("choices", {}).items():
             self.choices.setdefault(chapter, {}).update(chosen)
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
@@ -13,9 +14,10 @@ import msgspec
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
 from runbook.records import files, journal, record, record_json
+from runbook.records.history import History
 from runbook.records.journal import MALFORMED
 from runbook.records.record import RECORD, SEAL
-from runbook.remote.modes import DIFFERING, Mode
+from runbook.remote.modes import DIFFERING, Mode, Status
 
 
 class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,6 +49,7 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
 class _ListedStep(msgspec.Struct):
     host: str
     status: str
+    machines: list[str] = []
 
 
 class _ListedSection(msgspec.Struct):
@@ -114,6 +117,7 @@ def _derived(directory: Path) -> bytes:
 
 def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> RecordRow:
     sections = [section for chapter in content.chapters for section in chapter.sections]
+    steps = [step for section in sections for step in section.steps]
     return RecordRow(
         record=name,
         site=content.site,
@@ -127,7 +131,7 @@ def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> R
         checks=content.checks,
         drift=sum(map(_drift, sections)) if content.mode == Mode.VERIFY else 0,
         chapters=tuple(chapter.number for chapter in content.chapters),
-        hosts=tuple(dict.fromkeys(step.host for section in sections for step in section.steps)),
+        hosts=tuple(dict.fromkeys(name for step in steps for name in (step.host, *step.machines))),
         closed=closed,
         seal=seal,
         limited=not (content.scope.whole or content.scope.operation),
@@ -147,6 +151,7 @@ def matches(
     outcome: str | None = None,
     host: str | None = None,
     since: datetime | None = None,
+    until: datetime | None = None,
 ) -> bool:
     """Return whether a record meets all criteria that are given. One that cannot be read meets none."""
     given = {"site": site, "mode": mode, "outcome": outcome}
@@ -154,7 +159,23 @@ def matches(
         all(value in (None, getattr(row, name)) for name, value in given.items())
         and (host is None or host in row.hosts)
         and (since is None or bool(row.started and datetime.fromisoformat(row.started) >= since))
+        and (until is None or bool(row.started and datetime.fromisoformat(row.started) < until))
     )
+
+
+def on_hosts(row: RecordRow, history: History, hosts: Collection[str]) -> RecordRow | None:
+    """Return a row that counts only the steps which concern these hosts; None if there are none."""
+    statuses = Counter(
+        step["status"]
+        for section in history.sections
+        for step in section.steps
+        if any(name in hosts for name in (step["host"], *history.machines_of(step)))
+    )
+    if not statuses:
+        return None
+    drift = sum(statuses[status] for status in DIFFERING) if row.mode == Mode.VERIFY else 0
+    failed = statuses[Status.FAILED] + statuses[Status.UNREACHABLE]
+    return msgspec.structs.replace(row, changed=statuses[Status.CHANGED], failed=failed, drift=drift)
 
 
 def contains(directory: Path, text: str) -> bool:

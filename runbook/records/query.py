@@ -27,7 +27,12 @@ TABLES: Mapping[str, Mapping[str, str]] = {
     },
     "chapters": {**_PLACE, "title": "", "outcome": "", "reason": "", "seconds": "DOUBLE"},
     "sections": {**_PLACE, "title": "", "outcome": "", "error": "", "seconds": "DOUBLE"},
-    "steps": {**_PLACE, "host": "", "step": "", "status": "", "summary": "", "diff": "", "seconds": "DOUBLE"},
+    "steps": {
+        **_PLACE,
+        **dict.fromkeys(("host", "step", "status", "summary", "diff"), ""),
+        "seconds": "DOUBLE",
+        "machines": "JSON",
+    },
     "checks": {**_PLACE, "name": "", "holds": "BOOLEAN", "evidence": "", "hint": "", "seconds": "DOUBLE"},
     "gates": {**_PLACE, "name": "", "answer": "", "by": "", "how": "", "reason": "", "question": "", "plan": ""},
     "versions": {**_PLACE, "host": "", "versions": "JSON"},

@@ -77,6 +77,7 @@ def begin(
         "mode": mode,
         **origin(),
         **redact_data(dict(inputs or {})),
+        **redact_data(parameter_source(site)),
         "parameters": site.masked(),
         **site.recorded_routes(),
     }
@@ -132,15 +133,31 @@ def source() -> tuple[str | None, bool | None]:
     if (stamp := here.with_name("commit.json")).is_file():  # setup.py writes it into a wheel
         built = json.loads(stamp.read_bytes())
         return built["commit"], built["dirty"]
+    return _commit_of(here)
 
-    def git(*command: str) -> str:
-        arguments = ["git", "--no-optional-locks", "-C", str(here.parent), *command]
-        return subprocess.run(arguments, capture_output=True, text=True, check=True).stdout.strip()
+
+def parameter_source(site: Site) -> dict[str, Any]:
+    """Return the journal field with the git commit of a site's parameters, and whether they differ from it."""
+    file = Path(site.file).resolve()  # of a link, git knows only where it points
+    commit, dirty = _commit_of(file, *(path.resolve() for path in site.app_paths), only_these=True)
+    return {"parameter_source": {"file": str(site.file), "commit": commit, "dirty": dirty}}
+
+
+def _commit_of(file: Path, *others: Path, only_these: bool = False) -> tuple[str | None, bool | None]:
+    """Return the commit of the repository that has a file, and whether its files, or `only_these`, differ from it."""
+
+    def git(*command: object) -> str:
+        arguments = ["git", "--no-optional-locks", "--literal-pathspecs", "-C", str(file.parent), *map(str, command)]
+        return subprocess.run(arguments, capture_output=True, text=True, errors="replace", check=True).stdout.strip()
 
     try:
-        git("ls-files", "--error-unmatch", here.name)  # an installed package may lie in an unrelated repository
-        return git("rev-parse", "HEAD"), bool(git("status", "--porcelain"))
-    except (FileNotFoundError, subprocess.CalledProcessError):
+        git("ls-files", "--error-unmatch", "--", file.name)  # it may lie in an unrelated repository
+        commit, top = git("rev-parse", "HEAD", "--show-toplevel").split("\n", 1)
+        if not all(path.is_relative_to(top) for path in others):
+            return commit, True
+        paths = ("--ignored", "--", file, *others) if only_these else ()
+        return commit, bool(git("status", "--porcelain", *paths))
+    except (OSError, subprocess.CalledProcessError):
         return None, None
 
 

@@ -52,6 +52,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         **{name: opened[name] for name in ("version",) if name in opened},
         "commit": opened["commit"],
         "dirty": opened["dirty"],
+        **({"parameter_source": source} if (source := history.parameter_sources.get(len(history.attempts))) else {}),
         **({"sources": sources} if sources else {}),
         **({"attempts": [asdict(attempt) for attempt in history.attempts]} if resumed else {}),
         "started": history.started,
@@ -108,7 +109,7 @@ def _section(section: SectionHistory, words: Mapping[str, str]) -> dict[str, Any
         "error": section.error,
         "seconds": section.seconds,
         "steps": [
-            {name: step[name] for name in ("host", "step", "status", "summary") if name in step}
+            {name: step[name] for name in ("host", "machines", "step", "status", "summary") if name in step}
             for step in section.steps
         ],
         "checks": [_check(check, words) for check in section.checks],

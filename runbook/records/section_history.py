@@ -21,7 +21,8 @@ class SectionHistory:
     `drift` is the message of the DriftFound error that ended the section, if any. `attempt` counts from 1.
     `call` identifies the method and its arguments, since format 4: sections may share a number and a title.
     `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
-    `begun` has the hosts on which a change was started. `executions` are its scripts and requests.
+    `begun` has the hosts on which a change was started, `begun_at` the times by host and label.
+    `executions` are its scripts and requests.
     """
 
     number: str
@@ -40,6 +41,7 @@ class SectionHistory:
     expected: list[Entry] = field(default_factory=list)
     failure: Entry = field(default_factory=dict, kw_only=True)
     begun: set[str] = field(default_factory=set, kw_only=True)
+    begun_at: dict[tuple[str, str], str] = field(default_factory=dict, kw_only=True, repr=False)
     executions: ExecutionLog = field(default_factory=ExecutionLog, kw_only=True, repr=False)
     _of_steps: dict[int, tuple[Execution, ...]] = field(default_factory=dict, repr=False, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
@@ -63,7 +65,9 @@ class SectionHistory:
                 self.expected.append(event)
             case "change_started":
                 self.begun.add(event["host"])
-                self._awaited |= dict.fromkeys((event["host"], label) for label in event["steps"])
+                for label in event["steps"]:
+                    self._awaited[event["host"], label] = None
+                    self.begun_at[event["host"], label] = event.get("time", "")
 
     def executions_of(self, step: Entry, hosts: Collection[str]) -> list[Execution]:
         """Return the scripts and requests of the steps on these hosts that have the same result as `step`."""

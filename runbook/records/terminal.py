@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from rich.text import Text
@@ -28,21 +28,26 @@ class Selection:
     """What is shown: everything, or only what happened on some hosts, what changed, or what failed.
 
     host: one name, or several. scripts: whether scripts and requests are shown, with their outputs.
+    machines: returns the machines that a step concerns, besides its `host`.
     """
 
     host: str | tuple[str, ...] | None = None
     changed: bool = False
     failed: bool = False
     scripts: bool = False
+    machines: Callable[[Entry], Sequence[str]] = field(default=lambda step: (), compare=False, repr=False)
 
     def includes(self, event: Entry, section: SectionHistory) -> bool:
         """Return whether a step, check or gate is shown. Checks and gates concern all hosts."""
-        if event["event"] == "step" and not self._has(event["host"]):
+        if event["event"] == "step" and not self._concerns(event):
             return False
         if not (self.changed or self.failed):
             return True
         kind = kind_of(event, section.mode)
         return (self.changed and kind == "changed") or (self.failed and kind == "failed")
+
+    def _concerns(self, step: Entry) -> bool:
+        return self._has(step["host"]) or any(map(self._has, self.machines(step)))
 
     def _has(self, host: str) -> bool:
         if isinstance(self.host, tuple):
@@ -55,7 +60,7 @@ class Selection:
             [event for event in events if self.includes(event, section)]
             for events in (section.steps, section.checks, section.gates)
         )
-        unknown = [(host, label) for host, label in section.unknown if self._has(host)]
+        unknown = [(host, label) for host, label in section.unknown if self._concerns({"host": host, "step": label})]
         is_whole = replace(self, scripts=False) == Selection()
         if steps or checks or gates or unknown or is_whole or self.other_executions(section):
             return SelectedEvents(steps, checks, gates, unknown)
@@ -79,8 +84,8 @@ class SelectedEvents(NamedTuple):
 
 
 def data(history: History, selection: Selection = Selection()) -> dict[str, Any]:
-    """Return what `lines` shows, as JSON values. docs/reference/commands.md describes the keys."""
-    coverage = Coverage.of(history)
+    """Return what `lines` shows, as JSON values. docs/how-to/scripting.md describes the keys."""
+    coverage, selection = Coverage.of(history), replace(selection, machines=history.machines_of)
     chapters = []
     for chapter in history.chapters:
         sections = [
@@ -101,6 +106,7 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
         "scope": str(coverage),
         "limits": [*coverage.left_out(), *history.unfinished, *history.standing],
         "notes": history.notes,
+        "parameter_source": history.parameter_sources.get(len(history.attempts)),
         "chapters": chapters,
     }
 
@@ -115,9 +121,12 @@ def heading(history: History) -> Iterator[Text]:
     """Yield the lines that identify a record."""
     opened = history.opened
     yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome))
-    commit = f" with commit {opened['commit'][:12]}" if opened["commit"] else ""
-    commit += f" (runbook {opened['version']})" if "version" in opened else ""
-    yield Text(f"by {opened['operator']}{commit}, from {history.started} to {history.finished}", "dim")
+    software = f" with runbook {opened.get('version', '')}".rstrip()
+    if opened["commit"]:
+        software += f" (commit {opened['commit'][:12]})"
+    yield Text(f"by {opened['operator']}{software}, from {history.started} to {history.finished}", "dim")
+    if history.parameter_sources:
+        yield Text(f"parameters: {history.describe_parameters(len(history.attempts))}", "dim")
     if plan := history.inputs.get("plan"):
         yield Text(f"reviewed plan: {plan['record']}")
 
@@ -125,7 +134,7 @@ def heading(history: History) -> Iterator[Text]:
 def lines(history: History, selection: Selection = Selection()) -> Iterator[Text]:
     """Yield the heading of a record, its scope and notes, and the selected events."""
     yield from heading(history)
-    coverage = Coverage.of(history)
+    coverage, selection = Coverage.of(history), replace(selection, machines=history.machines_of)
     yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
     for note in dict.fromkeys(history.notes):
         yield Text(f"note: {note}")

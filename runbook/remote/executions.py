@@ -48,7 +48,7 @@ class Execution:
     step: the label of the step or of the change; empty for a request outside any step.
     status: the exit status, that of HTTP, or the number of an error in SQL; None unless it has ended.
     output: standard output, then standard error; or the error that has cut it off.
-    key: what identifies the text in a journal, which stores each text once.
+    key: what identifies the text in a journal, which stores each text once. time: when the journal got it.
     """
 
     host: str
@@ -59,6 +59,7 @@ class Execution:
     status: int | None = None
     output: str = ""
     key: str = field(default="", kw_only=True)
+    time: str = field(default="", kw_only=True)
 
     def __post_init__(self) -> None:
         self.key = self.key or sha256(self.text.encode(errors="replace"))[:16]
@@ -90,7 +91,14 @@ class Execution:
     def row(self) -> dict[str, object]:
         """Return it as JSON values."""
         result = {"result": self.verdict, "status": self.status, "output": self.output}
-        return {"host": self.host, "step": self.step, "language": self.language, "text": self.text, **result}
+        return {
+            "time": self.time,
+            "host": self.host,
+            "step": self.step,
+            "language": self.language,
+            "text": self.text,
+            **result,
+        }
 
     def end(self, status: int | None, output: str = "") -> None:
         """Record the status and the output. Without a status, the result stays unknown. Raises RecordError."""
@@ -197,7 +205,7 @@ class ExecutionLog:
         of_step = self._by_step.setdefault((event["host"], event["step"]), [])
         if event["event"] != RETURNED:
             execution = Execution(event["host"], event["step"], event["text"], key=event["script"])
-            execution.language = Language(event["language"])
+            execution.language, execution.time = Language(event["language"]), event.get("time", "")
             execution.progress = Progress.PLANNED if event["event"] == PLANNED else Progress.SENT
             self.all.append(execution)
             of_step.append(execution)

@@ -36,6 +36,7 @@ class StepResult:
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
     `executions`: the scripts and requests of its change. They have events of their own.
+    `machines`: if `host` is a service, the machines that the step concerns, such as the slave of a drain.
     """
 
     host: str
@@ -50,6 +51,7 @@ class StepResult:
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     output: str = field(default="", kw_only=True, repr=False, compare=False)
     attempted: str = field(default="", kw_only=True, repr=False, compare=False)
+    machines: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
     executions: Sequence[Execution] = field(default=(), kw_only=True, repr=False, compare=False)
 
     def row(self) -> dict[str, object]:
@@ -71,6 +73,7 @@ class StepResult:
         if self.output:
             masked = replace(masked, output=mask_message(self.output), attempted=masked_diff(self.attempted))
         optional = {
+            "machines": list(self.machines),
             "files": self.files,
             "lists_tasks": self.lists_tasks,
             "output": masked.output,

@@ -40,7 +40,7 @@ class Finished:
         return plain(briefing(ShownRecord(self.directory, self.history, width)), width)
 
     def data(self) -> dict[str, Any]:
-        """Return the same as JSON values. docs/reference/commands.md describes the keys."""
+        """Return the same as JSON values. docs/how-to/scripting.md describes the keys."""
         history = self.history
         gate_keys = ("name", "chapter", "section", "question", "outage", "hosts", "table")
         failures = history.failures

@@ -91,7 +91,7 @@ class Recording:
             if continued is not None and os.path.lexists(continued / record.RECORD):  # after its rollout was killed
                 raise RecordError(f"{continued}: the record is closed", "start a new rollout, or resume this one")
             if resumed is not None:
-                closing.reopen(resumed, inputs or {})
+                closing.reopen(resumed, {**record.parameter_source(site), **(inputs or {})})
             if continued is None:
                 for dead, evidence in closing.close_dead(outputs, site):
                     show(f"{dead} was closed because its rollout died: {evidence}")

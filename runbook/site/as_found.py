@@ -1,6 +1,6 @@
 """The parameter `as_found`: the names of its entries, and their values on one host.
 
-docs/reference/adoption.md describes each kind of entry. Steps read them through `runbook.facts.as_found`.
+docs/how-to/adopt-a-cluster.md describes each kind of entry. Steps read them through `runbook.facts.as_found`.
 """
 
 from __future__ import annotations

@@ -91,6 +91,8 @@ class _Diff:
 
     def sets(self, value: _Value) -> bool:
         """Return whether a new line has the name and the value. The name of a list or a file stands in another line."""
+        if any(value.occurs_in(line) and value.is_named_in(line) for line in self.removed):
+            return False  # another part of that line has changed, as in `port 8600: 5001/tcp`
         for line in filter(value.occurs_in, self.added):
             stands_alone = line.strip('"') == value.text
             if value.is_named_in(line) or (stands_alone and value.is_named_in(self.text)):

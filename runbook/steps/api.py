@@ -61,6 +61,11 @@ class ApiStep(ABC, Generic[Client, State]):
         """What a change of this step alters. Steps about the same thing have a name in common."""
         return frozenset({self.label})
 
+    @property
+    def machines(self) -> Sequence[str]:
+        """The hosts in whose history the change belongs. A change of the cluster as a whole has none."""
+        return ()
+
     @abstractmethod
     def read(self, client: Client) -> State:
         """Return the current state. Changes nothing."""
@@ -215,7 +220,7 @@ class _Attempt(Generic[Client, State]):
     def record(self, status: Status, summary: str = "", diff: str = "", *, uncertain: bool = False) -> ApplyResult:
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
-        result = replace(result, executions=tuple(self._requests.executions))
+        result = replace(result, machines=self._step.machines, executions=tuple(self._requests.executions))
         if self._mode is Mode.PLAN and self._change:
             result = replace(result, files=_marks(self._step, self._change))
         return ApplyResult(self._step.label, self._mode, (result.record(),))

@@ -122,6 +122,17 @@ def site(site_file: Path) -> Site:
     return Site.load(site_file)
 
 
+# bash reads .bashrc before the command that sshd gives it. So the node itself copies what each shell is sent.
+_LISTEN = r"""
+mkdir /run/received; cd /root; cp -p .bashrc /run/bashrc
+sed -i '1i [ "$BASH_EXECUTION_STRING" != "/bin/sh -s" ] || exec < <(exec tee /run/received/$$ 2>/dev/null)' .bashrc
+"""
+_STOP_LISTENING = """
+cp -p /run/bashrc /root/.bashrc; grep -LZ 'exec timeout' /run/received/* | xargs -0 cat
+grep -lZ '"begin change-' /run/received/* | xargs -0 cat; rm -r /run/received
+"""
+
+
 @pytest.fixture(scope="session")
 def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.TempPathFactory) -> Rollouts:
     """All chapters on new nodes, with all gates approved. Masters give up a silent slave after 15 s, not 75 s."""
@@ -141,11 +152,14 @@ def rolled_out(lab: Lab, ask: Ask, site_file: Path, tmp_path_factory: pytest.Tem
         with as_one_rollout(by_the_plan) if name == "first" else as_one_rollout():
             for chapter in NOTEBOOKS:
                 journals[name, chapter] = run_notebook(chapter, directory / str(chapter), site_file, mode)
+        if name == "first":
+            received = ask(lab.node("node2"), _STOP_LISTENING)
         if mode == "plan":
             places = "/etc /opt /root /usr /var/lib/docker /var/lib/mesos /var/lib/runbook /var/lib/zookeeper"
             find = f"find {places} -xdev -cnewer /run/before 2>/dev/null || true"
             changed_by_plan = {node.name: ask(node, find) for node in lab.nodes}
-    return Rollouts(journals, changed_by_plan)
+            ask(lab.node("node2"), _LISTEN)
+    return Rollouts(journals, changed_by_plan, received)
 
 
 @pytest.fixture(autouse=True)

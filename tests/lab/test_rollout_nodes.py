@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from runbook.records.planned_changes import count_changes
+from runbook.remote.ssh.script_text import main_lines
 from tests.support.lab.chapters import NOTEBOOKS, Rollouts
 
 
@@ -31,6 +34,40 @@ def test_a_plan_counts_what_apply_changes(rolled_out: Rollouts) -> None:
     assert certain <= {(step["host"], step["step"]) for step in changed}
 
 
+def _scripts_of_node2(rolled_out: Rollouts) -> list[str]:
+    sent = [event for chapter in NOTEBOOKS for event in rolled_out["first", chapter].having("sent")]
+    texts = {event["script"]: event["text"] for event in sent if "text" in event}
+    return [texts[event["script"]].rstrip("\n") for event in sent if event["host"] == "node2"]
+
+
+def _pattern(script: str) -> re.Pattern[str]:
+    """Return a pattern for the recorded script, in which only the placeholders stand for something else."""
+    wildcards = {"‹content›\n": "(?:[A-Za-z0-9+/=]*\n)*", "‹hash›": "[0-9a-f]{64}", "***": "[^\n]*"}
+    parts = re.split(f"({'|'.join(map(re.escape, wildcards))})", script)
+    return re.compile("".join(wildcards.get(part, re.escape(part)) for part in parts))
+
+
+def test_the_record_has_the_scripts_that_a_node_has_received(rolled_out: Rollouts) -> None:
+    recorded = _scripts_of_node2(rolled_out)
+    patterns = list(map(_pattern, recorded))
+    assert [
+        text for text, pattern in zip(recorded, patterns, strict=True) if not pattern.search(rolled_out.received)
+    ] == []
+
+    piece = r'(?s)"begin (?:change|place)-\d+"\n\( :\n(.*?)\n\) </dev/null 9>&-\n'
+    changes = re.findall(piece, rolled_out.received)
+    assert len(changes) > 25
+    assert [text for text in changes if not any(pattern.fullmatch(text) for pattern in patterns)] == []
+
+
+def test_the_record_tells_which_command_has_installed_mesos(rolled_out: Rollouts) -> None:
+    (script,) = (text for text in _scripts_of_node2(rolled_out) if re.search(r"(?m)^yum -y .* install mesos-0", text))
+    (end,) = rolled_out["first", 2].having("returned", host="node2", step="package mesos")
+    assert end["status"] == 0
+    assert "mesos" in end["output"]
+    assert main_lines(script)[0].startswith("yum -y ")
+
+
 def test_a_plan_approves_every_gate_of_its_apply(rolled_out: Rollouts) -> None:
     asked = [gate for chapter in NOTEBOOKS for gate in rolled_out["first", chapter].having("gate")]
     assert ("7.2", "restart-docker") in [(gate["section"], gate["name"]) for gate in asked]
@@ -41,7 +78,7 @@ def test_a_plan_approves_every_gate_of_its_apply(rolled_out: Rollouts) -> None:
 def test_the_second_apply_changes_nothing(rolled_out: Rollouts, chapter: int) -> None:
     second = rolled_out["second", chapter]
     assert second.statuses.keys() <= {"ok"}
-    assert second.having("gate") == second.having("change_started") == []
+    assert second.having("gate") == second.having("change_started") == second.having("sent") == []
     others = [(check["section"], check["evaluated"]) for check in second.having("check", holds=False)]
     assert others == ([("4.3 crash", False)] if chapter == 4 else [])
 

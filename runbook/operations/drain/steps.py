@@ -58,6 +58,10 @@ class MovedTasks(NamedAppStep[MarathonApp]):
     def label(self) -> str:
         return f"tasks of {self.app} on {self.host}"
 
+    @property
+    def machines(self) -> Sequence[str]:
+        return (self.host,)
+
     def read(self, client: Marathon) -> MarathonApp:
         return MarathonApp.of(client.app(self.app))
 

@@ -15,12 +15,13 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     for section in record.history.sections:
         for gate in section.gates:
             if gate["answer"] == "approved":
-                by_approval.setdefault(_approval(gate), {})[gate["name"]] = None
+                by_approval.setdefault(approval_of(gate), {})[gate["name"]] = None
     for approval, names in by_approval.items():
         yield Line(f"{', '.join(names)}: approved by {approval}")
 
 
-def _approval(gate: Entry) -> str:
+def approval_of(gate: Entry) -> str:
+    """Return who has approved a gate, how, and why."""
     text = " and ".join(filter(None, [gate["by"], gate.get("second")]))
     if gate.get("how"):
         text += f" ({gate['how']})"

@@ -19,9 +19,15 @@ KEPT = 2000
 """Characters that are kept of the beginning of a long output, and of its end."""
 
 # The delimiter may be quoted a second time, if the script passes a part of itself to another shell.
-_HERE_DOCUMENT = re.compile(r"""(?m)((?<!<)<<-?[ \t]*['"\\]*([A-Za-z_]\w*).*\n)(?:.*\n)*?(\t*\2['"]*$)""")
-_HERE_STRING = re.compile(r"""(<<<[ \t]*)(?:'[^']*'|"(?:[^"\\]|\\.)*"|[^\s;&|])+""")
-_EXPORTED = re.compile(r"""(\bexport[ \t]+[^\s=;]+=)(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^\s;&|])+""")
+_HERE_DOCUMENT = re.compile(
+    r"""(?P<start> (?<!<) <<-? [ \t]* ['"\\]* (?P<word>[A-Za-z_][\w.-]*) (?![\w.-]*\)\)) .*\n )  # no shift of bits
+    (?: (?:.*\n)*? (?P<end>\t*(?P=word)['"]*$) | [\s\S]* )""",
+    re.MULTILINE | re.VERBOSE,
+)
+_WORD = r"""(?>'[^']*'|"(?:[^"\\]|\\.)*"|\$\([^)]*\)|\\.|[^\s;&|])+"""
+_HERE_STRING = re.compile(rf"(<<<[ \t]*){_WORD}")
+_EXPORT = re.compile(rf"\bexport(?:[ \t]+{_WORD})+")
+_ASSIGNMENT = re.compile(rf"([^\s=]+=){_WORD}")
 _DECODED = re.compile(r"""(?<=[\s'"])(?:[A-Za-z0-9+/]{4}\n?)+[A-Za-z0-9+/=]{0,4}(?=\n?['"]?[ \t]*\|[ \t]*base64\b)""")
 _BASE64 = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}(?:\n[A-Za-z0-9+/]{2,76}={0,2}$)*", re.MULTILINE)
 _SHA256 = re.compile(r"(?<![0-9a-f])(?<!sha256:)[0-9a-f]{64}(?![0-9a-f])")  # with that prefix it names an image
@@ -34,7 +40,7 @@ def marked(script: str) -> str:
 
 def shown(script: str) -> str:
     """Return a script without here-documents, Base64 that it decodes, hashes, exported values and secrets."""
-    text = _HERE_DOCUMENT.sub(rf"\1{CONTENT}\n\3", script) if "<<" in script else script
+    text = _HERE_DOCUMENT.sub(rf"\g<start>{CONTENT}\n\g<end>", script) if "<<" in script else script
     if "base64" in text:
         text = _DECODED.sub(CONTENT, text)
     return redact(_masked(_SHA256.sub(HASH, redact(text))))
@@ -42,7 +48,8 @@ def shown(script: str) -> str:
 
 @lru_cache(maxsize=256)  # by now, the script of a step is the same on most hosts
 def _masked(script: str) -> str:
-    return mask(_EXPORTED.sub(rf"\1{MASK}", _HERE_STRING.sub(rf"\1{CONTENT}", script)))
+    text = _HERE_STRING.sub(rf"\1{CONTENT}", script)
+    return mask(_EXPORT.sub(lambda export: _ASSIGNMENT.sub(rf"\1{MASK}", export[0]), text))
 
 
 def shown_output(output: str) -> str:

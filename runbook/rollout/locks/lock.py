@@ -2,7 +2,7 @@
 
 The lock belongs to the cluster, whatever name a parameter file gives to the site. It consists of two locks: lock files
 exclude other rollouts on the same machine from the start (`lock_files.py`); a znode excludes other machines as soon as
-the ensemble is running (`ensemble_lock.py`). docs/architecture.md describes what happens if a holder is killed, a
+the ensemble is running (`ensemble_lock.py`). docs/how-to/change-a-cluster.md has what happens if a holder is killed, a
 session is lost, or ZooKeeper refuses the znode. `plan` and `verify` change nothing and take no lock; they note who is
 applying.
 """

@@ -14,6 +14,8 @@ from runbook.rollout.progress.lines import Describe, InOrder, verbose_lines
 
 QUIET = 15.0
 """Seconds without a line after which a log shows the progress within a stage."""
+SILENT = 60.0
+"""The same in a run without stages, which may wait for minutes until a daemon is back."""
 
 
 class PlainProgress:
@@ -38,8 +40,8 @@ class PlainProgress:
         self._console.print(Text(f"{clock(self._printed - self._began)} ") + line, soft_wrap=True)
 
     def progress(self, event: dict[str, Any]) -> None:
-        """Log the progress of a long stage, such as the dump of a database. Other runs log only their results."""
+        """Log the progress of a long stage, such as the dump of a database. Other runs log only a long wait."""
         self._has_stages |= bool(event.get("stage"))
-        if self._has_stages and time.monotonic() - self._printed >= QUIET:
+        if time.monotonic() - self._printed >= (QUIET if self._has_stages else SILENT):
             share = f" ({event['done'] / event['total']:.0%})" if event.get("total") else ""
             self._log(Text(f"  {event['step']}{share} ...", style="dim"))

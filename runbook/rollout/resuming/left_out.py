@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 
 from runbook._util.wording import first
+from runbook.events import Note
 from runbook.records import record
 from runbook.records.history import History
 from runbook.remote.modes import Status
@@ -14,15 +15,19 @@ from runbook.site.app_chapters import own_apps
 
 NAMED = 20
 """Maximum number of apps that a line names."""
+_BEFORE_MARATHON = ("0", "1", "2", "3")
+"""No one expects a run of only these chapters to deploy an app."""
 
 
 def note_left_out(site: Site, recording: Recording) -> list[str]:
     """Add the lines of `apps_left_out` to the record of a rollout that has run its chapters, and return them."""
     if not own_apps(site):  # saves reading the journal
         return []
-    lines = apps_left_out(site, record.history_of(recording.directory))
+    history = record.history_of(recording.directory)
+    lines = apps_left_out(site, history)
+    is_about_apps = any(chapter.number not in _BEFORE_MARATHON for chapter in history.chapters)
     for line in lines:
-        recording.note(line)
+        recording.note(line if is_about_apps else Note.detail(line))
     return lines
 
 

@@ -34,6 +34,10 @@ class DeployedMySql(DeployedApp):
 
     hosts: Hosts
 
+    @property
+    def machines(self) -> Sequence[str]:
+        return (data_host(self.site).name,)
+
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         current, _ = state
         change = super().plan(state)

@@ -1,6 +1,6 @@
 """Whether services that answer can also do their job: what `status` learns from the hosts.
 
-Each host gets a glance, and a suspect one the vital rules. docs/reference/status.md lists what that covers.
+Each host gets a glance, and a suspect one the vital rules. docs/how-to/check-a-cluster.md lists what that covers.
 """
 
 from __future__ import annotations

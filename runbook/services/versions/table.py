@@ -72,7 +72,7 @@ class Support:
 
 
 _TOGETHER = "in the original stack"
-_LATER = "in [a later stack](tested.md#a-later-stack)"
+_LATER = "in [a later stack](limits.md#a-later-stack)"
 
 SUPPORTED = (
     Support(Component.ZOOKEEPER, VersionRange((3, 4), (3, 4)), Proof.RUN, f"3.4.6 {_TOGETHER}"),
@@ -80,7 +80,7 @@ SUPPORTED = (
     Support(Component.ZOOKEEPER, VersionRange((3, 8), (3, 8)), Proof.RUN, "3.8.0 in the lab"),
     Support(Component.ZOOKEEPER, VersionRange((3, 9), (3, 9)), Proof.READ, ""),
     Support(Component.MESOS, VersionRange((0, 28), (0, 28)), Proof.RUN, f"0.28.0 {_TOGETHER}"),
-    Support(Component.MESOS, VersionRange((1, 0), (1, 0)), Proof.RUN, "1.0.4 in [an upgrade](tested.md#an-upgrade)"),
+    Support(Component.MESOS, VersionRange((1, 0), (1, 0)), Proof.RUN, "1.0.4 in [an upgrade](limits.md#an-upgrade)"),
     Support(Component.MESOS, VersionRange((1, 1), (1, 10)), Proof.READ, "Mesosphere's and Apache's packages"),
     Support(Component.MESOS, VersionRange((1, 11), (1, 11)), Proof.RUN, f"1.11.0 {_LATER}, in Apache's packaging"),
     Support(Component.MARATHON, VersionRange((1, 1), (1, 1)), Proof.RUN, f"1.1.1 {_TOGETHER}"),

@@ -93,6 +93,8 @@ class Rollouts:
     """By rollout and number of the chapter."""
     changed_by_plan: Mapping[str, str]
     """Files that the plan changed on each node, one per line."""
+    received: str
+    """The scripts that node2 was sent in the first apply, by its own account, except those that only read facts."""
 
     def __getitem__(self, key: tuple[str, int]) -> Journal:
         return self.journals[key]

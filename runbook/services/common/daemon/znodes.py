@@ -32,7 +32,7 @@ MESOS, MARATHON = "mesos.zk_path", "marathon.zk_path"
 """The parameters that name a znode."""
 _SHIPPED = "zk://localhost:2181/mesos"
 """The content of /etc/mesos/zk in the packages of Mesos."""
-_GUIDE = "docs/reference/members.md"
+_GUIDE = "docs/how-to/change-the-hosts.md"
 _NAMED = 3
 """The number of daemons that a message names."""
 

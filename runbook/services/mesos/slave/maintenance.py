@@ -143,6 +143,10 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
     def label(self) -> str:
         return f"slave {self.host.name} {self.desired}"
 
+    @property
+    def machines(self) -> Sequence[str]:
+        return (self.host.name,)
+
     def read(self, client: Masters) -> MachineState:
         return MachineState.ask(client.leader(), self.host)
 

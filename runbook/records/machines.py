@@ -1,0 +1,42 @@
+"""The machines that a step concerns, if its `host` is a service such as `mesos` or `mysql`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from runbook.records.journal import Entry
+
+
+@dataclass(frozen=True)
+class Machines:
+    """The hosts of a site with their roles. `mysql` is the parameter `mysql.host`."""
+
+    roles: Mapping[str, Collection[str]]
+    mysql: str | None
+
+    @classmethod
+    def of(cls, parameters: Mapping[str, Any]) -> Machines:
+        """Return those of the parameters in a record."""
+        roles = {host["name"]: host.get("roles", ()) for host in parameters["hosts"]}
+        return cls(roles, (parameters.get("mysql") or {}).get("host"))
+
+    def of_step(self, step: Entry) -> Sequence[str]:
+        """Return the machines that a step has named, or else the one that keeps the data of its service."""
+        if step["host"] in self.roles:
+            return [step["host"]]
+        if named := step.get("machines"):
+            return list(named)
+        if step["host"] == "mysql":
+            return [self.mysql] if self.mysql else self._having("mesos_slave")[:1]
+        if step["host"] == "registry":
+            return self._having("registry")
+        return []
+
+    def of_earlier_step(self, step: Entry) -> Sequence[str]:
+        """The same for a record before format 6, in which only the label names the slave of a drain."""
+        return self.of_step(step) or [word for word in step["step"].split() if word in self.roles]
+
+    def _having(self, role: str) -> list[str]:
+        return [name for name, roles in self.roles.items() if role in roles]

@@ -1,0 +1,262 @@
+"""The record has the script and the output of each change, and no secret. The hosts are real shells."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import json
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from runbook import Chapter, cli, section
+from runbook._util.hashing import sha256
+from runbook.errors import ApplyFailed, ParameterError, RecordError
+from runbook.events import subscribe
+from runbook.records import journal, record
+from runbook.records.verification import verify
+from runbook.remote.engine.change import Change
+from runbook.remote.executions import Progress
+from runbook.remote.ssh.streams import write_stream
+from runbook.services.common.http.client import Endpoint
+from runbook.steps import Command, File, Lines
+from runbook.steps.api import ApiStep
+from runbook.steps.containers import Container
+from tests.support.doubles.http_server import Loopback, answer
+from tests.support.hosts.loopback import Fleet, deadline_at
+
+HOSTS = 2
+OWNER = {"owner": str(os.getuid()), "group": str(os.getgid())}
+DECLARED = "declared-walrus-1"
+
+
+class Practice(Chapter):
+    number, title = "1", "Practice"
+
+    @section("1.1", "Work")
+    def work(self, action: Callable[[], object]) -> object:
+        return action()
+
+    def steps(self, *steps):
+        return self.work(lambda: self.hosts().apply(steps))
+
+
+@pytest.fixture
+def opened(fleet: Fleet, working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Practice]:
+    monkeypatch.setenv("PRACTICE_SECRET", DECLARED)
+    site = fleet.site(mysql={"root_password": "env:PRACTICE_SECRET"})
+    site.file.write_text(json.dumps(site.source.data))
+    return lambda mode="apply": Practice.open(site.file, mode=mode)
+
+
+def touch(name: str, then: str = "echo made") -> Command:
+    return Command(name, f"test -e ~/{name}", f"touch ~/{name}; {then}")
+
+
+def entries(chapter: Chapter, kind: str) -> list[journal.Entry]:
+    return [entry for entry in journal.read(chapter.directory / journal.NAME) if entry["event"] == kind]
+
+
+def executions(chapter: Chapter):
+    return [execution for part in record.history_of(chapter.directory).sections for execution in part.executions.all]
+
+
+def show(chapter: Chapter, *options: str) -> str:
+    result = CliRunner().invoke(cli.main, ["record", "show", str(chapter.directory), *options], catch_exceptions=False)
+    return result.stdout
+
+
+def test_a_change_has_its_script_once_and_the_output_of_each_host(opened) -> None:
+    chapter = opened()
+    result = chapter.steps(touch("mark", 'echo "<made> in ${HOME##*/}"; echo careful >&2'))
+    chapter.finish()
+
+    assert [("text" in entry) for entry in entries(chapter, "sent")] == [True, False]
+    outputs = {execution.host: (execution.status, execution.output) for execution in executions(chapter)}
+    assert outputs == {host: (0, f"<made> in {host}\ncareful") for host in ("node1", "node2")}
+    for page in (result._repr_html_(), (chapter.directory / "report.html").read_text()):
+        assert page.count("<mark>touch ~/mark;") == 1
+        assert "&lt;made&gt; in node2" in page
+    text = show(chapter, "--scripts", "--host", "node2")
+    assert "$ touch ~/mark;" in text
+    assert "<made> in node2" in text
+    assert "node1" not in text
+    assert "touch ~/mark" not in show(chapter) + show(chapter, "--verbose") + show(chapter, "--json")
+    ((part,),) = (item["sections"] for item in json.loads(show(chapter, "--scripts", "--json"))["chapters"])
+    assert sorted((row["host"], row["status"]) for row in part["scripts"]) == [("node1", 0), ("node2", 0)]
+    assert verify(chapter.directory).ok
+
+
+def test_a_later_chapter_of_the_record_does_not_store_a_script_again(opened, fleet, monkeypatch) -> None:
+    monkeypatch.setenv(record.VARIABLE, str(record.begin(Path("outputs"), fleet.site(), "plan")))
+    for _ in range(2):
+        chapter = opened("plan")
+        chapter.steps(touch("mark"))
+        chapter.finish()
+    assert [("text" in entry) for entry in entries(chapter, "would_send")] == [True, False, False, False]
+    assert all("touch ~/mark" in execution.text for execution in executions(chapter))
+
+
+def test_a_plan_shows_the_script_that_its_apply_sends_and_an_idle_run_has_none(opened) -> None:
+    texts = {}
+    for mode in ("plan", "verify", "apply", "idle"):
+        chapter = opened(mode.replace("idle", "apply"))
+        chapter.steps(touch("mark"))
+        texts[mode] = {(execution.text, execution.verdict) for execution in executions(chapter)}
+    ((script, verdict),) = texts["plan"]
+    assert verdict == "would run"
+    assert texts["apply"] == {(script, "exit status 0")}
+    assert texts["verify"] == texts["idle"] == set()
+
+
+def test_a_script_after_a_failed_one_is_not_said_to_have_run(opened, fleet) -> None:
+    chapter = opened()
+    steps = [File(str(fleet["node1"].home / name), "", **OWNER) for name in ("a", "missing/b", "c")]
+    with pytest.raises(ApplyFailed):
+        chapter.work(lambda: chapter.hosts().only("node1").apply(steps))
+    assert [item.verdict for item in executions(chapter)] == ["exit status 0", "exit status 1", "sent, but not run"]
+
+
+def test_a_script_that_is_cut_off_keeps_its_output_and_has_no_status(opened, fleet) -> None:
+    chapter = opened()
+    with pytest.raises(ApplyFailed), deadline_at("begin change-0"):
+        chapter.work(lambda: chapter.hosts().only("node1").apply([touch("mark", "exec sleep 5")]))
+    assert [(item.progress, item.status) for item in executions(chapter)] == [(Progress.SENT, None)]
+
+
+def test_nothing_is_sent_unless_its_script_is_on_record(opened, fleet) -> None:
+    def full(event) -> None:
+        if event["event"] == "sent":
+            raise RecordError("the disk is full")
+
+    chapter, unsubscribe = opened(), subscribe(full)
+    try:
+        with pytest.raises(RecordError):
+            chapter.steps(touch("mark"))
+    finally:
+        unsubscribe()
+    assert not list(fleet.directory.glob("node*/mark"))
+
+
+@dataclass(frozen=True)
+class Posted(ApiStep[Endpoint, None]):
+    service, label = "shop", "the order"
+    body: object
+
+    def read(self, client):
+        client.get("/orders")
+
+    def plan(self, state):
+        return Change("create")
+
+    def apply(self, client, change):
+        client.request("POST", "/orders", body=self.body, params={"force": "true"})
+
+    def verify(self, client, change, applied):
+        client.get("/orders")
+
+
+def post(chapter: Practice, body: object):
+    with Loopback(lambda request: [answer(201)]) as server:
+        endpoint = Endpoint(server.url, auth=("me", "login-of-the-api"))
+        return chapter.work(lambda: chapter.run_step(Posted(body), endpoint))
+
+
+def test_a_step_of_an_api_has_its_request_and_status_but_no_reading(opened) -> None:
+    chapter = opened()
+    result = post(chapter, {"instances": 2})
+    (request,) = executions(chapter)
+    assert (request.host, request.step, request.verdict) == ("shop", "the order", "HTTP 201")
+    assert re.fullmatch(r'POST http://127\S+/orders\?force=true\n\{\n "instances": 2\n\}', request.text)
+    assert [execution.text for execution in result.executions] == [request.text]
+
+
+def _decodings(text: str) -> str:
+    """Return a text with what each of its words gives as Base64, at every offset."""
+    found = [text]
+    for word in re.findall(r"[A-Za-z0-9+/]{8,}", text.replace("\\n", "").replace("\n", "")):
+        for start in range(4):
+            with suppress(binascii.Error):
+                found.append(base64.b64decode(word[start:][: (len(word) - start) // 4 * 4]).decode("latin-1"))
+    return "\n".join(found)
+
+
+def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
+    home = fleet["node1"].home
+    contents = {
+        "secret": "undeclared-in-a-secret-file",
+        "declared": f"word {DECLARED}\n",
+        "zk_password": "undeclared-in-a-flag\n",
+    }
+    edited = "\n".join(["unrelated undeclared-in-an-old-line", *"abcdef", ""])
+    (home / "edited").write_text(edited)
+    container = Container("web", "image", environment={"DB": "undeclared-in-a-variable"})
+    steps = [
+        *(File(str(home / name), text, secret=name == "secret", **OWNER) for name, text in contents.items()),
+        Lines(str(home / "edited"), [("^port=", "port=1")]),
+        touch("flags", f"echo serve --api-token=undeclared-in-an-option {DECLARED} | tee /dev/stderr"),
+        touch("hashes", "sha256sum ~/secret; cat ~/secret ~/secret ~/secret | base64"),
+        touch("created", f"{container._create((), {})}\ncat > ~/own <<EOF\nundeclared-in-a-document\nEOF"),
+    ]
+    shown = []
+    for mode in ("plan", "apply"):
+        chapter = opened(mode)
+        hosts = chapter.hosts().only("node1")
+        shown.append(chapter.work(lambda hosts=hosts: hosts.apply(steps)))
+        shown.append(post(chapter, {"env": {"DB": "undeclared-in-an-app"}, "cmd": f"run {DECLARED}"}))
+        shown.append(chapter.run_command(f"echo {DECLARED}; echo password=undeclared-in-a-command"))
+        write_stream(hosts.session("node1"), "cat", [b"undeclared-in-a-row"], "load rows")
+        shown.append(chapter.finish())
+
+    assert (home / "own").read_text() == "undeclared-in-a-document\n"
+    files = [path.read_text() for path in Path("outputs").rglob("*") if path.is_file()]
+    everything = _decodings("\n".join([*files, *(item._repr_html_() + repr(item) for item in shown)]))
+    assert "docker create --name web" in everything
+    assert re.findall("undeclared-in[a-z-]*|declared-walrus|login-of-the-api", everything) == []
+    hashes = [sha256(text.encode()) for text in (*contents.values(), edited, (home / "edited").read_text())]
+    assert [digest for digest in hashes if digest[:12] in everything] == []
+
+
+# commands of the operator
+
+
+def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened) -> None:
+    chapter = opened("plan")
+    assert chapter.run_command("echo same").frame.values.tolist() == [["node1, node2", "0", "same"]]
+    table = chapter.run_command('echo "${HOME##*/}"; exit 3', ["node2", "docker"])
+    assert table.frame.values.tolist() == [["node1", "3", "node1"], ["node2", "3", "node2"]]
+    summary = chapter.finish()
+
+    note = "⚠ a command of the operator may have changed node1, node2: echo same"
+    assert note in summary.remarks()
+    assert note in show(chapter)
+    assert [(item.host, item.status, item.output) for item in executions(chapter)][2:] == [
+        ("node1", 3, "node1"),
+        ("node2", 3, "node2"),
+    ]
+    assert "<code>echo same</code>" in (chapter.directory / "report.html").read_text()
+    assert verify(chapter.directory).ok
+
+
+def test_an_unknown_host_is_refused_before_any_host_is_asked(opened, fleet) -> None:
+    with pytest.raises(ParameterError, match="'node9' is no host or role"):
+        opened().run_command("touch ~/mark", ["node1", "node9"])
+    assert not list(fleet.directory.glob("node*/mark"))
+
+
+def test_run_is_recorded_from_a_cell_but_not_from_a_section(opened) -> None:
+    chapter = opened("verify")
+    hosts = chapter.hosts().only("node1")
+    chapter.work(lambda: hosts.run("echo in a section"))
+    assert hosts.run("echo in a cell")["node1"].stdout == "in a cell\n"
+    hosts.run_checked("echo checked")
+    with chapter.section("1.2", "By hand"):
+        hosts.run("echo in a block")
+    assert [item.output for item in executions(chapter)] == ["in a cell", "checked", "in a block"]
+    assert len(chapter.finish().commands) == 3
