@@ -22,6 +22,9 @@ Scene = Callable[[Reader], None]
 SCENES: dict[str, Scene] = {}
 """By the name of the function, which is that of its page, unless `PART_OF` has it."""
 PART_OF = {
+    "papermill": "jupyterlab",
+    "closed-network": "own-hosts",
+    "add-a-chapter": "add-a-step",
     "run-zookeeper": "own-hosts",
     "collect-diagnostics": "check-a-cluster",
     "rehearse-a-failure": "check-a-cluster",
@@ -129,11 +132,6 @@ def restore(reader: Reader) -> None:
     reader.follow("--into shop_before", instead=accident)
     sql(reader, *reader.page.code("SET SESSION").split(";")[:-1])
     reader.follow("--plan last", instead=accident)
-
-
-@scene
-def recover(reader: Reader) -> None:
-    reader.follow("runbook restore")
 
 
 @scene
