@@ -17,7 +17,7 @@ from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStateStep, FactStep
 from runbook.remote.engine.step import ANYTHING, check_name
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import DaemonStep, roles_of_package
@@ -184,7 +184,7 @@ class Rpm(FactStep, DaemonStep):
         return Change(summary, diff, actions=("replace" if installed else "install",), uploads=uploads)
 
     def script(self, change: Change) -> str:
-        return f"rpm {self._options(change)} {quote(self._remote)}\n"
+        return f"{MAIN}rpm {self._options(change)} {quote(self._remote)}\n"
 
     def _options(self, change: Change) -> str:
         return "-Uvh --oldpackage" if "replace" in change.actions else "-ivh"

@@ -19,7 +19,7 @@ from runbook.facts.system import ProgramPath
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.engine.step import ANYTHING, Step
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.remote.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.installing import require_rpm
@@ -83,7 +83,7 @@ def install_script(change: Change) -> str:
     directories = {path for upload in change.uploads for path in _directories_of_ghosts(upload.local)}
     if directories:
         command += f" && (umask 022; mkdir -p {' '.join(map(quote, sorted(directories)))})"
-    return f"{command}\n"
+    return f"{MAIN}{command}\n"
 
 
 def _directories_of_ghosts(package: Path) -> set[str]:

@@ -30,7 +30,8 @@ _EXPORT = re.compile(rf"\bexport(?:[ \t]+{_WORD})+")
 _ASSIGNMENT = re.compile(rf"([^\s=]+=){_WORD}")
 _DECODED = re.compile(r"""(?<=[\s'"])(?:[A-Za-z0-9+/]{4}\n?)+[A-Za-z0-9+/=]{0,4}(?=\n?['"]?[ \t]*\|[ \t]*base64\b)""")
 _BASE64 = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}(?:\n[A-Za-z0-9+/]{2,76}={0,2}$)*", re.MULTILINE)
-_SHA256 = re.compile(r"(?<![0-9a-f])(?<!sha256:)[0-9a-f]{64}(?![0-9a-f])")  # with that prefix it names an image
+# After these words, the same digits name an image or a container.
+_SHA256 = re.compile(r"(?<![0-9a-f])(?<!sha256:)(?<!docker kill )(?<!docker rm )[0-9a-f]{64}(?![0-9a-f])")
 
 
 def marked(script: str) -> str:

@@ -37,7 +37,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.ssh.heartbeat import BEATING
-from runbook.remote.ssh.shell import facts, quote
+from runbook.remote.ssh.shell import MAIN, facts, quote
 from runbook.rollout import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
@@ -503,6 +503,7 @@ class RunGarbageCollector(Step):
     def script(self, change: Change) -> str:
         # While it removes blobs, the collector writes only to its log, which is standard error.
         return (
-            f'{BEATING}{_find_config(self.container)}collect() {{ exec {self._command} "$config" 2>&1; }}\n'
+            f"{BEATING}{_find_config(self.container)}"
+            f'{MAIN}collect() {{ exec {self._command} "$config" 2>&1; }}\n'
             f"out=$(while_printing {DEADLINE:.0f} collect) || {{ printf '%s\\n' \"$out\" | tail -n 8 >&2; exit 1; }}\n"
         )

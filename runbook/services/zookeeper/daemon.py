@@ -109,8 +109,11 @@ done
 """
 
 _START_UNIT = """\
-systemctl daemon-reload; systemctl reset-failed "$unit" 2>/dev/null
-  systemctl restart "$unit" || { systemctl --no-pager --full -n 20 status "$unit" >&2; false; }"""
+restart_unit() {
+  systemctl daemon-reload; systemctl reset-failed "$unit" 2>/dev/null
+  systemctl restart "$unit" || { systemctl --no-pager --full -n 20 status "$unit" >&2; false; }
+}
+"""
 
 
 @dataclass(frozen=True)
@@ -243,12 +246,14 @@ class ManagedMember(MemberService):
 
     def _command(self, action: str) -> str:
         if action == "start":
-            unit, by_unit = "$unit", _START_UNIT
+            unit, by_unit = "$unit", "restart_unit"
             by_script = f'inheriting "$user" env LC_ALL={quote(self.locale)} {shlex.join(self.start)}'
         else:
             unit, by_unit = "$running", 'systemctl stop "$running"'
             by_script = f'ZOOPIDFILE="$pids" {shlex.join(self.stop)}'
-        return f'if [ -n "{unit}" ]; then\n  {by_unit}\nelse {by_script} ${{config:+"$config"}}\nfi'
+        return f'if [ -n "{unit}" ]; then {by_unit}; else {by_script} ${{config:+"$config"}}; fi'
 
     def script(self, change: Change) -> str:
-        return super().script(change) + (note_files(self.site) if starts(change) else "")
+        if not starts(change):
+            return super().script(change)
+        return _START_UNIT + super().script(change) + note_files(self.site)

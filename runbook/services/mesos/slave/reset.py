@@ -113,8 +113,8 @@ class ResetSlaveMetadata(FactStep):
             f"latest=$(readlink {quote(self.path)} 2>/dev/null)\n"
             f'[ "${{latest##*/}}" = {quote(change.observed)} ] || {{\n'
             '  echo "the slave registered again in the meantime: run this again" >&2; exit 1\n}\n'
-            f"systemctl stop {SLAVE} || exit 1\n"
-            f"rm -f -- {quote(self.path)}\n"
+            f"{MAIN}systemctl stop {SLAVE} || exit 1\n"
+            f"{MAIN}rm -f -- {quote(self.path)}\n"
         )
 
 
@@ -232,7 +232,7 @@ class EndSlaveTasks(EndLeftoverTasks):
         return unit.active in _TAKES_TASKS
 
     def script(self, change: Change) -> str:
-        script = f"systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
+        script = f"{MAIN}systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
         if not self.slave_id:
             return script
         return f"{script}{LEAVE_STOPPED}slave={quote(self.slave_id)}\n{_END_LATECOMERS}"
