@@ -26,10 +26,10 @@ each_notebook = pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path
 
 
 def marks(path: Path) -> Iterator[tuple[str, str]]:
-    """Yield the code of each cell, and the last line before it."""
+    """Yield the code of each cell, and the last paragraph before it, on one line."""
     for before, cell in pairwise(nbformat.read(path, as_version=4).cells):
         if cell.cell_type == "code":
-            yield cell.source, before.source.splitlines()[-1]
+            yield cell.source, before.source.split("\n\n")[-1].replace("\n> ", " ")
 
 
 def sections(path: Path) -> Iterator[tuple[Callable[..., object], str]]:

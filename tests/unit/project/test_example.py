@@ -59,7 +59,7 @@ def test_no_cell_that_is_marked_as_reading_made_a_change() -> None:
     for notebook in notebooks_in(directory):
         for cell in nbformat.read(notebook.path, as_version=4).cells:
             if cell.cell_type == "markdown":
-                mark = cell.source.splitlines()[-1]
+                mark = cell.source.split("\n\n")[-1]
                 continue
             start, end = cell.metadata.papermill.start_time[:23], cell.metadata.papermill.end_time[:23]
             marks += [mark for time in times if start < time <= end]
