@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from runbook._util.concurrency import run_concurrently
 from runbook.facts import Found, HostFacts
@@ -35,6 +35,14 @@ for target in "$address" 127.0.0.1; do
   break
 done
 """
+# A member of an ensemble has a myid and a list of members. grep exits with 1 only if it has read the file.
+_IS_NEW = """\
+listed=1
+if [ -e "$config" ]; then
+  grep -Eq '^[[:space:]]*(server[.]|dynamicConfigFile)' "$config" && listed=0 || listed=$?
+fi
+if [ "$listed" = 1 ] && [ ! -e "$data/myid" ] && [ ! -e "$data/version-2" ]; then echo new=yes; fi
+"""
 
 
 @dataclass(frozen=True)
@@ -46,6 +54,8 @@ class Serving:
     hint: str | None = None
     listens: bool = False
     """Whether the port of an unknown member is open on its host."""
+    is_new: bool = False
+    """Whether the host shows that it has never been a member: no server, no id, no data, and no list of members."""
 
 
 def script(address: str, port: int) -> str:
@@ -56,11 +66,17 @@ def script(address: str, port: int) -> str:
 def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
     """Return for each member, by host name, whether it serves. One that cannot be asked is unknown."""
     port = site.zookeeper.client_port
+    config = f"{site.zookeeper.conf_dir}/zoo.cfg"
+    is_new = f"config={quote(config)} data={quote(site.zookeeper.data_dir)}\n{_IS_NEW}"
     with Hosts.of(site) as hosts:
 
         def ask_one(host: HostParameters) -> tuple[str, Serving]:
-            outputs = hosts.only(host.name).run(script(host.address, port), DEADLINE)
-            return host.name, judge(hosts.reading(host.name), port, outputs[host.name])
+            output = hosts.only(host.name).run(script(host.address, port) + is_new, DEADLINE)[host.name]
+            answer = judge(hosts.reading(host.name), port, output)
+            is_silent = answer.presence is Presence.ABSENT and not values(output.stdout, "srvr")
+            if is_silent and values(output.stdout, "new"):
+                answer = replace(answer, is_new=True)
+            return host.name, answer
 
         return dict(run_concurrently(ask_one, members))
 

@@ -98,4 +98,4 @@ def falls_back(patch: pytest.MonkeyPatch) -> None:
 
 
 def out_of_reach_is_down(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(ensemble_lock, "_may_serve", lambda site, errors: [])
+    patch.setattr(ensemble_lock, "_may_serve", lambda site, errors, answers: [])

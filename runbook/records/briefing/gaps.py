@@ -27,8 +27,8 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     unusual = Coverage.of_chapters([_without_routine(chapter) for chapter in history.last_runs], history.options)
     coverage = replace(coverage, omitted=unusual.omitted, explanations=unusual.explanations)
     yield from map(Line, coverage.lines())
-    if history.mode is Mode.VERIFY and (numbers := _with_routine_gaps(record)):
-        yield Line(f"not verified: {named('section', numbers)} (--verbose shows why)")
+    if history.mode is Mode.VERIFY and (titles := _with_routine_gaps(record)):
+        yield Line(f"not verified: {'; '.join(titles)} (--verbose shows why)")
 
 
 def _unmet_claims(record: ShownRecord) -> Iterator[Line]:
@@ -81,5 +81,9 @@ def _without_routine(chapter: ChapterHistory) -> ChapterHistory:
 
 
 def _with_routine_gaps(record: ShownRecord) -> list[str]:
-    sections = (section for _, section in record.sections)
-    return [section.number for section in sections if any(map(_is_routine, (*section.steps, *section.checks)))]
+    """Return the titles of the sections that have such a gap, as one text for each chapter."""
+    titles: dict[str, list[str]] = {}
+    for chapter, section in record.sections:
+        if any(map(_is_routine, (*section.steps, *section.checks))):
+            titles.setdefault(chapter.title, []).append(f'"{section.title}"')
+    return [f"{', '.join(dict.fromkeys(quoted))} in {chapter}" for chapter, quoted in titles.items()]

@@ -47,6 +47,8 @@ ATTEMPTS = 3
 """How often the lock is tried while the ensemble may serve: an election can end between the attempt and the probe."""
 NODE = "lock-cluster"
 """The znode of the lock, below `zookeeper.lock_path`."""
+NOT_SET_UP = "the ensemble is not set up yet"
+"""The reason why there is no lock if every member's host shows that it has never been one."""
 NOT_ANSWERING = (
     ConnectionClosedError,
     ConnectionLoss,
@@ -122,7 +124,10 @@ class EnsembleLock:
             reason = self._attempt(errors, max(PATIENCE, self._session) if attempt else PATIENCE)
             if reason is None:
                 return None
-            doubts = _may_serve(self._site, errors)
+            answers = _ask_members(self._site, errors)
+            if sum(answer.is_new for answer in answers.values()) == len(self._site.having("zookeeper")):
+                return NOT_SET_UP
+            doubts = _may_serve(self._site, errors, answers)
             if not doubts:
                 return reason
             if None not in errors.values() and doubts[0].presence is Presence.UNKNOWN:
@@ -285,15 +290,25 @@ def _connection_errors(site: Site) -> dict[str, OSError | TunnelFailed | None]:
     return connection_errors(site.zookeeper_hosts, PATIENCE)
 
 
-def _may_serve(site: Site, errors: _Errors) -> list[serving.Serving]:
+def _refusing(site: Site, errors: _Errors) -> set[str]:
+    """Return the names of the members whose client port refused the connection."""
+    members, port = site.having("zookeeper"), site.zookeeper.client_port
+    return {host.name for host in members if isinstance(errors[f"{host.address}:{port}"], ConnectionRefusedError)}
+
+
+def _ask_members(site: Site, errors: _Errors) -> dict[str, serving.Serving]:
+    """Ask the members on their hosts, except those on this machine whose port is closed."""
+    members, refused = site.having("zookeeper"), _refusing(site, errors)
+    asked = [host for host in members if not (host.name in refused and _is_this_machine(host.address))]
+    return serving.ask(site, asked) if asked else {}
+
+
+def _may_serve(site: Site, errors: _Errors, answers: Mapping[str, serving.Serving]) -> list[serving.Serving]:
     """Return the members that serve, or else the unknown ones if they could be a quorum. Empty: the ensemble is down.
 
     A firewall can refuse a connection as a closed port does, so a refusal decides only if the host itself cannot tell.
     """
-    members, port = site.having("zookeeper"), site.zookeeper.client_port
-    refused = {host.name for host in members if isinstance(errors[f"{host.address}:{port}"], ConnectionRefusedError)}
-    asked = [host for host in members if not (host.name in refused and _is_this_machine(host.address))]
-    answers = serving.ask(site, asked) if asked else {}
+    members, refused = site.having("zookeeper"), _refusing(site, errors)
     if present := [answer for answer in answers.values() if answer.presence is Presence.PRESENT]:
         return present
     refused -= {name for name, answer in answers.items() if answer.listens}

@@ -21,7 +21,7 @@ from typing import Self
 from runbook._util.stdio import print_note
 from runbook.events import Note
 from runbook.records import lock_notes
-from runbook.rollout.locks.ensemble_lock import SESSION, EnsembleLock
+from runbook.rollout.locks.ensemble_lock import NOT_SET_UP, SESSION, EnsembleLock
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock_files import LockFiles, addresses, lock_file, read_holder
 from runbook.site import Site
@@ -68,17 +68,19 @@ class SiteLock:
         """Take the lock in ZooKeeper again if its session was lost.
 
         Returns False if no ensemble is available to hold the lock. Each period without it is noted once, with its first
-        reason: an ensemble that is being started gives several in turn.
+        reason: an ensemble that is being started gives several in turn. In the first rollout of a cluster that is
+        expected, and no warning.
         """
         if self.ensemble.is_held():
             return True
         reason = self.ensemble.take()
         if reason is None and self._missing_for:
-            self._note_once(Note.detail(lock_notes.taken(self._missing_for), at_once=True))
+            self._note_once(Note.detail(lock_notes.taken(self._missing_for), at_once=self._missing_for != NOT_SET_UP))
             self._missing_for = None
         elif reason and not self._missing_for:
             self._missing_for = reason
-            self._note_once(Note.warning(lock_notes.missing(reason), at_once=True))
+            text = lock_notes.missing(reason)
+            self._note_once(Note.detail(text) if reason == NOT_SET_UP else Note.warning(text, at_once=True))
         return reason is None
 
     def check(self) -> None:

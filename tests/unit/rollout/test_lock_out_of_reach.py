@@ -11,6 +11,7 @@ import pytest
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook.errors import LockUnavailable, TunnelFailed
+from runbook.events import Note
 from runbook.facts import Unknown
 from runbook.facts.listeners import ListeningSocket, ListeningSockets
 from runbook.remote import serving
@@ -20,6 +21,8 @@ from runbook.remote.ssh import routed_kazoo
 from runbook.rollout.locks import ensemble_lock
 from runbook.rollout.locks.ensemble_lock import EnsembleLock
 from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
+from runbook.site import Site
 from tests.support.hosts.loopback import Fleet, running
 from tests.support.models.host import ModelHost
 from tests.unit.remote.test_routes import replying, service
@@ -48,12 +51,17 @@ def closed() -> Iterator[int]:
         yield reserved.getsockname()[1]
 
 
-def take(fleet: Fleet, port: int, failure: str | None, members: int = 3) -> str | None:
+def ensemble(fleet: Fleet, port: int, members: int = 3) -> Site:
     hosts = [
         {"name": name, "address": server.address, "roles": ["zookeeper"], "ssh": {"port": server.port}}
         for name, server in fleet.servers.items()
     ]
-    site = fleet.site(hosts=hosts[:members], zookeeper={"allow_even": True, "client_port": port})
+    directories = {"conf_dir": str(fleet.directory / "conf"), "data_dir": "/var/lib/runbook-test-no-data"}
+    return fleet.site(hosts=hosts[:members], zookeeper={"allow_even": True, "client_port": port, **directories})
+
+
+def take(fleet: Fleet, port: int, failure: str | None, members: int = 3) -> str | None:
+    site = ensemble(fleet, port, members)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(routed_kazoo, "open_connection", Mock(side_effect=failure and FAILURES[failure]))
         return EnsembleLock(site, Holder.here("record"), print).take()
@@ -69,6 +77,24 @@ def test_ensemble_that_serves_others_is_not_passed_over(fleet: Fleet, failure: s
 def test_apply_begins_on_empty_hosts_of_which_one_is_down(fleet: Fleet, closed: int, failure: str) -> None:
     fleet["node3"].stop()
     assert str(take(fleet, closed, failure)).startswith(("no member of", "no tunnel"))
+
+
+@pytest.mark.parametrize(
+    ("config", "is_down", "is_warned"),
+    [("tickTime=2000\n", False, False), ("server.1=node1:2888:3888\n", False, True), ("tickTime=2000\n", True, True)],
+    ids=["new", "has run", "unknown"],
+)
+def test_only_an_ensemble_known_to_be_new_gets_no_warning(
+    fleet: Fleet, closed: int, config: str, is_down: bool, is_warned: bool
+) -> None:
+    (fleet.directory / "conf").mkdir()
+    (fleet.directory / "conf" / "zoo.cfg").write_text(config)
+    if is_down:
+        fleet["node3"].stop()
+    notes: list[str] = []
+    assert not SiteLock(ensemble(fleet, closed), Holder.here("record"), notes.append).renew()
+    (note,) = map(Note.of, notes)
+    assert (note.marked.startswith("⚠"), note.at_once) == (is_warned, is_warned)
 
 
 def test_repair_begins_without_a_quorum(fleet: Fleet) -> None:

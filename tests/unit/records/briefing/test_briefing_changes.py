@@ -125,7 +125,7 @@ def test_drift_leads_to_a_plan_of_the_same_scope():
 def test_a_routine_gap_is_named_by_a_verify_and_explained_by_verbose(mark):
     gap = check("logs arrive", False, "it writes", evaluated=False, **mark)
     assert briefing(gap, outcome="ok") == []
-    assert briefing(gap, mode="verify", outcome="ok") == ["not verified: section 2.1 (--verbose shows why)"]
+    assert briefing(gap, mode="verify", outcome="ok") == ['not verified: "Install" in Masters (--verbose shows why)']
     assert "it writes" in briefing(gap, outcome="ok", verbose=True)[0]
 
 
