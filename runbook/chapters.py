@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from runbook.chapter import Chapter
+    from runbook.live.panels import Panel, PanelName
     from runbook.operations.backup.restoring import Restore as Restore
     from runbook.operations.backup.saving import BackUp as BackUp
     from runbook.operations.backup.saving import ProveBackup as ProveBackup
@@ -86,7 +87,16 @@ def validate_arguments(notebook: Notebook, site: Site, given: Mapping[str, Any])
         kind(site).configure(**{name: value for name, value in {**notebook.defaults, **given}.items() if name in known})
 
 
+def _embedded_panel(site: Site, name: PanelName) -> Panel:
+    from runbook.pages.board.embedded import EmbeddedPanel  # a notebook in batch never loads the widgets
+
+    return EmbeddedPanel(site, name)
+
+
 def __getattr__(name: str) -> Any:
     if name not in MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    from runbook.live.panels import LivePanels
+
+    LivePanels.create = _embedded_panel  # the chapters of the services may not import the pages
     return getattr(importlib.import_module(MODULES[name]), name)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from itertools import takewhile
 from typing import TYPE_CHECKING, ClassVar
 
+from runbook.views.frames import pd
 from runbook.views.marks import MARKS
 
 if TYPE_CHECKING:
@@ -116,13 +117,16 @@ class Findings:
     @property
     def table(self) -> Table:
         """The findings as a table."""
-        import pandas as pd  # `runbook status` has findings, but no table of this kind
-
         from runbook.views.tables import Table
 
         rows = [(item.subject, f"{item.severity.symbol} {item.cause}", item.evidence, item.way_out) for item in self]
         frame = pd.DataFrame(rows, columns=self.COLUMNS)
         return Table(frame, self._heading, states=("cause",), headings={"host": "where"})
+
+    @property
+    def frame(self) -> pd.DataFrame:
+        """A row per finding, with a column for each field of `Finding`."""
+        return pd.DataFrame(map(asdict, self), columns=[item.name for item in fields(Finding)])
 
     @property
     def _heading(self) -> str:

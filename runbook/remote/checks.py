@@ -26,11 +26,11 @@ from runbook.facts.cache import cache
 from runbook.remote.first_pass import require_fresh_facts
 from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
 from runbook.secrets import redact
+from runbook.views.frames import pd
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
 
 if TYPE_CHECKING:
-    import pandas as pd
     from rich.console import Console, ConsoleOptions, RenderResult
 
 NOT_ANSWERING = (EndpointUnreachable, EndpointTimeout, NotReady, NoLeader, LeaderUnreachable, HostUnreachable)
@@ -121,6 +121,11 @@ class CheckResult:
         if self.verdict is Verdict.NOT_EVALUATED and not self.outcome.applies:
             return DOES_NOT_APPLY
         return self.verdict.value
+
+    @property
+    def frame(self) -> pd.DataFrame:
+        """The table of the evidence; an empty frame if the evidence is only a text."""
+        return pd.DataFrame() if self.outcome.table is None else self.outcome.table
 
     def __str__(self) -> str:
         verdict = "DOES NOT HOLD" if self.verdict is Verdict.FAILS else self.verdict_text

@@ -15,6 +15,7 @@ from runbook.remote.diff import masked_diff
 from runbook.remote.executions import Execution
 from runbook.remote.modes import Mode, Status
 from runbook.secrets import mask_message
+from runbook.views.frames import pd
 from runbook.views.marks import LITERAL, MARKS, Mark, Tone
 
 # Importing rich takes longer than the work on a few hosts, so it is imported only to show something.
@@ -130,6 +131,11 @@ class ApplyResult:
     def rows(self) -> list[dict[str, object]]:
         """Return the results as the journal stores them."""
         return [result.row() for result in self.results]
+
+    @property
+    def frame(self) -> pd.DataFrame:
+        """A row per host and step."""
+        return pd.DataFrame(self.rows(), columns=["host", "step", "status", "summary", "diff", "seconds"])
 
     @property
     def executions(self) -> list[Execution]:

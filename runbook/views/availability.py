@@ -9,6 +9,7 @@ from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from runbook.views import svg
+from runbook.views.frames import pd
 from runbook.views.marks import Tone
 
 _LEFT, _WIDTH, _ROW = 100, 700, 36
@@ -53,6 +54,12 @@ class Availability:
 
     lanes: Sequence[ServiceLane]
     fault: tuple[float, float]
+
+    @property
+    def frame(self) -> pd.DataFrame:
+        """A row per service and period, in seconds. `leader` is missing while the service had none."""
+        rows = [(lane.name, *term) for lane in self.lanes for term in lane.terms]
+        return pd.DataFrame(rows, columns=["service", "start", "end", "leader"])
 
     def _parts(self) -> Iterator[str]:
         began, ended = self.fault

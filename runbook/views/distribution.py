@@ -56,6 +56,11 @@ class Distribution:
         hosts = self.tasks["host"].nunique()
         return f"{self.app}: {plural(len(self.tasks), 'instance')} on {plural(hosts, 'host')}"
 
+    @property
+    def frame(self) -> pd.DataFrame:
+        """The rows of `table`."""
+        return self.table().frame
+
     def table(self) -> Table:
         """Return a row per host: its name, the number of instances, and their ports."""
         import pandas as pd

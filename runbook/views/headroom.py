@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass, fields
 
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
 
 from runbook.views import svg
+from runbook.views.frames import pd
 from runbook.views.marks import MARKS
 
 SHOWN = 25
@@ -37,6 +38,11 @@ class Headroom:
     """A picture of gauges. A line marks the limit; longer bars are cut off at the line."""
 
     gauges: Sequence[Gauge]
+
+    @property
+    def frame(self) -> pd.DataFrame:
+        """A row per gauge, including those that the picture leaves out."""
+        return pd.DataFrame(map(astuple, self.gauges), columns=[item.name for item in fields(Gauge)])
 
     @property
     def fullest(self) -> list[Gauge]:

@@ -7,7 +7,7 @@ It runs in a notebook (operations/cluster_board.ipynb), or as a web page served 
   result.
 - `page`: the widgets, with `app_page`, `charts_view` and `table`; `rows`, `markup`, `health` and `charts`: what they
   show.
-- `labels`: all texts, in English and Chinese; `served`: `runbook board`.
+- `labels`: all texts, in English and Chinese; `served`: `runbook board`; `embedded`: one panel in a chapter.
 
 The page is made for 1,000 slaves with 20,000 tasks: the state of Mesos is decoded to the needed fields only, and only
 the visible rows of a table are sent to the browser.

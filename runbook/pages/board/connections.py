@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, cast
 
 from runbook.causes.diagnosis import Diagnosis
@@ -14,7 +14,7 @@ from runbook.remote.ssh import routes
 from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
 from runbook.services.overview.status import ClusterStatus
-from runbook.site import Site
+from runbook.site import Role, Site
 
 Changed = Callable[[Source[Any]], None]
 
@@ -22,8 +22,8 @@ Sources = Mapping[str, Source[Any]]
 """The sources by name: `zookeeper`, `masters`, `mesos`, `marathon`, `events`, `containers`, `registry`, `causes`."""
 
 
-def sources_of(site: Site, changed: Changed) -> Sources:
-    """Return the sources for all roles that hosts of the site have. They do not read until they are started."""
+def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sources:
+    """Return the sources for all roles of the site, or those named in `only`. They read once they are started."""
     routes.use(site)
     sources: dict[str, Source[Any]] = {}
 
@@ -31,13 +31,16 @@ def sources_of(site: Site, changed: Changed) -> Sources:
         close = client.close if client else lambda: None
         sources[name] = Source(name, read, interval, changed, close, close)
 
-    if site.having("zookeeper"):
+    def needs(role: Role, *names: str) -> bool:
+        return any(name in only for name in names) if only else bool(site.having(role))
+
+    if needs("zookeeper", "zookeeper"):
         add("zookeeper", lambda publish: publish(readers.zookeeper_members(site)), 5.0)
-    if site.having("mesos_master"):
+    if needs("mesos_master", "masters", "mesos"):
         ensemble, masters = masters_of(site), masters_of(site)
         add("masters", lambda publish: publish(readers.mesos_masters(site, ensemble)), 5.0, ensemble)
         add("mesos", lambda publish: publish(readers.mesos_state(masters, site)), 3.0, masters)
-    if site.having("marathon"):
+    if needs("marathon", "marathon", "events"):
         marathon, stream = Marathon.of(site), Marathon.of(site)
 
         def mesos() -> MesosState | None:
@@ -47,12 +50,12 @@ def sources_of(site: Site, changed: Changed) -> Sources:
         events: deque[MarathonEvent] = deque(maxlen=readers.EVENTS)
         add("marathon", lambda publish: publish(readers.marathon_state(marathon, mesos, site)), 5.0, marathon)
         add("events", lambda publish: readers.marathon_events(stream, publish, events), 2.0, stream)
-    if site.having("docker"):
+    if needs("docker", "containers"):
         sources["containers"] = _containers(site, changed)
-    if site.having("registry"):
+    if needs("registry", "registry"):
         sources["registry"] = _registry(site, changed)
     add("causes", lambda publish: publish(_causes(site)), 30.0)
-    return sources
+    return {name: sources[name] for name in only or sources}
 
 
 def _containers(site: Site, changed: Changed) -> Source[Any]:

@@ -238,7 +238,7 @@ class MarathonChapter(ChapterWithApps):
     @section("4.2 state", "The instances")
     def instances(self) -> Table:
         """4.2: the current state of every instance."""
-        return if_available(self.mode, lambda: self._instances().table())
+        return self._live("marathons", if_available(self.mode, lambda: self._instances().table()))
 
     @section("4.2 framework", "Mesos has registered the framework")
     def registered(self) -> CheckResult:
@@ -290,7 +290,7 @@ class MarathonChapter(ChapterWithApps):
             with Marathon.of(self.site) as marathon:
                 apps = [app for app in marathon.apps() if not temporary.is_temporary(app)]
         except ServiceError as error:
-            return unavailable(self.mode, error)
+            return self._live("apps", unavailable(self.mode, error))
         frame, foreign = apps_table(apps), undeclared(self.site, (app["id"] for app in apps))
         frame["parameters"] = frame["app"].isin(foreign).map({False: "✓", True: "⚠ not in the parameters"})
         if foreign:
@@ -298,7 +298,7 @@ class MarathonChapter(ChapterWithApps):
         others = f", {len(foreign)} not in the parameters" if foreign else ""
         headings = {"mem": "mem (MB)", "last_failure": "last failure", "parameters": "in the parameters"}
         caption = f"{plural(len(frame), 'app')}{others}"
-        return Table(blank_missing(frame), caption, states=("parameters",), headings=headings)
+        return self._live("apps", Table(blank_missing(frame), caption, states=("parameters",), headings=headings))
 
     @section(_about("tasks"), "Where it runs")
     def tasks(self, name: str = HELLO) -> Table:

@@ -214,7 +214,7 @@ class RegistryChapter(ChapterWithApps):
         """7.4.6: show the repositories, with the number, size and age of their images, as they are now."""
         self._surveyed = None
         content, extent = self._survey()
-        return Table(for_people(repositories_table(content)), extent)
+        return self._live("registry", Table(for_people(repositories_table(content)), extent))
 
     @section("7.4.6 tags", "Tags")
     def tags(self) -> Table:

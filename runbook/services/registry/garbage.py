@@ -127,6 +127,11 @@ class Garbage:
         rows = [(blob.digest, blob.bytes, ", ".join(blob.repositories)) for blob in self.blobs]
         return Table(pd.DataFrame(rows, columns=self.COLUMNS), str(self))
 
+    @property
+    def frame(self) -> pd.DataFrame:
+        """A row per blob."""
+        return self.table.frame
+
     def __str__(self) -> str:
         if self.refused:
             return f"no garbage can be collected: {self.refused}"

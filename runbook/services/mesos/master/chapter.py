@@ -240,7 +240,7 @@ class MesosMasters(MesosChapter):
     @section("2.3 state", "State of the masters")
     def masters(self) -> Table:
         """Return a table of all masters: role, address, version, election, uptime and log replica."""
-        return if_available(self.mode, lambda: MasterEnsemble.ask(self.site).table())
+        return self._live("masters", if_available(self.mode, lambda: MasterEnsemble.ask(self.site).table()))
 
     @section("2.3 resources", "Resources of the cluster")
     def resources(self) -> Table:

@@ -126,9 +126,10 @@ class MesosSlaves(MesosChapter):
     def slaves(self) -> Table:
         """Return the slaves with their total, used and free resources, as the web UI of the leader shows them."""
         registrations = Registrations.ask(self.site)
+        table = registrations.table()
         if registrations.problem is not None:
-            return replace(registrations.table(), caption=record_unavailable(self.mode, registrations.problem))
-        return registrations.table()
+            table = replace(table, caption=record_unavailable(self.mode, registrations.problem))
+        return self._live("slaves", table)
 
     @section("3.4 usage", "Used and free resources")
     def usage(self) -> Usage:

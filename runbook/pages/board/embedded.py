@@ -1,0 +1,78 @@
+"""One panel of the board in a cell of a chapter (`runbook.live.panels`). It only reads, and has no actions."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import ipywidgets
+
+from runbook.live.panels import PanelName
+from runbook.pages.board import markup, rows
+from runbook.pages.board.connections import sources_of
+from runbook.pages.board.labels import Labels
+from runbook.pages.board.table import DataTable
+from runbook.pages.markup import quiet, style
+from runbook.site import Site
+
+TICK = 5.0
+"""Seconds after which the age of the data is updated if nothing else changes."""
+SOURCES: Mapping[PanelName, str] = {
+    "masters": "masters",
+    "slaves": "mesos",
+    "marathons": "marathon",
+    "apps": "marathon",
+    "registry": "registry",
+}
+"""The source that each panel follows."""
+_REMARK = "Live until the chapter ends. This cell then shows the table that it read when it ran."
+
+
+class EmbeddedPanel:
+    """A panel with its source. One thread reads, and one paints, until `stop`."""
+
+    def __init__(self, site: Site, name: PanelName) -> None:
+        self._labels = Labels("en")
+        self._wake, self._closed = threading.Event(), threading.Event()
+        self._source = sources_of(site, lambda _: self._wake.set(), only=[SOURCES[name]])[SOURCES[name]]
+        self._status = ipywidgets.HTML()
+        content, self._fill = _content(site, name, self._labels)
+        styles = ipywidgets.HTML(style() + style("runbook.pages.board", "board.css"))
+        self.widget = ipywidgets.VBox([styles, self._status, content, ipywidgets.HTML(quiet(_REMARK))])
+        self.widget.add_class("rc-page").add_class("bd-embedded")
+        threading.Thread(target=self._work, name=f"panel {name}", daemon=True).start()
+        self._source.start()
+
+    def stop(self) -> None:
+        """End both threads: at once, or when the current request has ended."""
+        self._closed.set()
+        self._wake.set()
+        self._source.close()
+
+    def _work(self) -> None:
+        painted = None
+        while not self._closed.is_set():
+            reading = self._source.reading
+            if reading.data is not painted:
+                painted = reading.data
+                self._fill(painted)
+            age = markup.sources([(self._labels(self._source.name), reading)], time.time(), self._labels)
+            markup.put(self._status, age + markup.problems([reading]))
+            self._wake.wait(TICK)
+            self._wake.clear()
+
+
+def _content(site: Site, name: PanelName, labels: Labels) -> tuple[ipywidgets.Widget, Callable[[Any], None]]:
+    """Return the widget of a panel, and the function that shows the data of its source in it."""
+    if name in ("masters", "marathons"):
+        html, draw = ipywidgets.HTML(), markup.masters if name == "masters" else markup.marathons
+        return html, lambda data: markup.put(html, draw(data, labels))
+    columns, rows_of = {
+        "slaves": (rows.slave_columns, lambda data: rows.slave_rows(data, {**site.names, **data.names})),
+        "apps": (rows.app_columns, rows.app_rows),
+        "registry": (rows.repository_columns, rows.repository_rows),
+    }[name]
+    table = DataTable(labels(name), columns(labels), labels, threading.RLock(), sort=0)
+    return table, lambda data: table.fill(rows_of(data))

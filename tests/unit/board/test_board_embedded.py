@@ -1,0 +1,96 @@
+"""A panel of the board in a chapter: live for a person, a plain table in batch, and gone when the chapter ends."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pandas as pd
+import pytest
+
+from rehearsal.waiting import until
+from runbook import chapters
+from runbook.chapter import Chapter
+from runbook.live import panels
+from runbook.pages.board import embedded, readers
+from runbook.pages.board.state import MastersState
+from runbook.services.mesos.master.checks import MasterEnsemble
+from runbook.views.tables import Table
+
+WIDGET = "application/vnd.jupyter.widget-view+json"
+SITE = """
+name: practice
+hosts: [{name: node1, address: 127.0.0.1, roles: [zookeeper, mesos_master]}]
+zookeeper: {allow_even: true, lock_path: null}
+mesos: {master: {allow_even: true}}
+"""
+
+
+def pollers() -> int:
+    return sum(thread.name in ("board masters", "panel masters") for thread in threading.enumerate())
+
+
+@pytest.fixture
+def outputs(monkeypatch: pytest.MonkeyPatch) -> dict[object, dict[str, Any]]:
+    """The outputs of a notebook that a person runs, as they would be saved."""
+    shown: dict[object, dict[str, Any]] = {}
+
+    def display(content: dict[str, Any], display_id: str = "", **_: object) -> None:
+        shown[display_id or len(shown)] = content
+
+    monkeypatch.setattr(panels, "display", display)
+    monkeypatch.setattr(panels, "is_interactive", lambda: True)
+    return shown
+
+
+@pytest.fixture
+def chapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(readers, "mesos_masters", lambda site, masters: MastersState({}, 7, 2))
+    monkeypatch.setattr(chapters.MesosMasters, "examine_site", lambda self: None)
+    monkeypatch.setattr(chapters.MesosMasters, "expected_reads", Chapter.expected_reads)
+    monkeypatch.setattr(
+        MasterEnsemble, "ask", lambda site: Mock(table=lambda: Table(pd.DataFrame({"host": ["node1"]})))
+    )
+    Path("site.yml").write_text(SITE)
+    opened = chapters.MesosMasters.open("site.yml")
+    yield opened
+    opened.close()
+    until(lambda: pollers() == 0, seconds=30)
+
+
+def test_batch_gets_the_plain_table(chapter: Any) -> None:
+    assert type(chapter.masters()) is Table
+    assert pollers() == 0
+
+
+def test_only_a_displayed_table_polls_and_only_once(chapter: Any, outputs: dict[object, dict[str, Any]]) -> None:
+    table = chapter.masters()
+    assert (pollers(), outputs) == (0, {})
+    table._ipython_display_()
+    chapter.masters()._ipython_display_()
+    until(lambda: pollers() == 2, seconds=30)  # one reads, and one paints
+    assert [WIDGET in output for output in outputs.values()] == [False, False, True, False]
+
+
+def test_finish_leaves_only_the_table(chapter: Any, outputs: dict[object, dict[str, Any]]) -> None:
+    table = chapter.masters()
+    table._ipython_display_()
+    chapter.finish()
+    table._ipython_display_()
+    until(lambda: pollers() == 0, seconds=30)
+    assert [output["text/plain"] for output in outputs.values()] == ["", repr(table), repr(table)]
+    assert not any(WIDGET in output for output in outputs.values())
+
+
+def test_panel_shows_its_source_and_records_nothing(chapter: Any) -> None:
+    journal = (chapter.directory / "journal.jsonl").read_bytes()
+    panel = embedded.EmbeddedPanel(chapter.site, "masters")
+    try:
+        until(lambda: "7" in panel.widget.children[2].value, seconds=30)
+    finally:
+        panel.stop()
+    assert (chapter.directory / "journal.jsonl").read_bytes() == journal
