@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import ipywidgets
@@ -13,7 +13,7 @@ from runbook.live.panels import PanelName
 from runbook.pages.board import markup, rows
 from runbook.pages.board.connections import sources_of
 from runbook.pages.board.labels import Labels
-from runbook.pages.board.table import DataTable
+from runbook.pages.board.table import DataTable, Row
 from runbook.pages.markup import quiet, style
 from runbook.site import Site
 
@@ -69,6 +69,7 @@ def _content(site: Site, name: PanelName, labels: Labels) -> tuple[ipywidgets.Wi
     if name in ("masters", "marathons"):
         html, draw = ipywidgets.HTML(), markup.masters if name == "masters" else markup.marathons
         return html, lambda data: markup.put(html, draw(data, labels))
+    rows_of: Callable[[Any], Sequence[Row]]
     columns, rows_of = {
         "slaves": (rows.slave_columns, lambda data: rows.slave_rows(data, {**site.names, **data.names})),
         "apps": (rows.app_columns, rows.app_rows),

@@ -11,6 +11,7 @@ from nbformat import NotebookNode
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook, new_output
 
 from runbook import chapters
+from runbook.rollout.outline import sections_of
 from tests.support.lint.notebooks import lint
 
 ROOT = Path(__file__).parents[3] / "notebooks"
@@ -49,6 +50,18 @@ def test_parameters_are_explained_and_survive_a_rerun_of_the_opening_cell(path: 
     parameters, assigned = (set(re.findall(r"^(\w+) = ", source, re.MULTILINE)) for source in code[:2])
     assert not parameters & assigned
     assert {name for name in parameters if f"`{name}`" not in prose} <= {"site_file", "mode", "yes"}
+
+
+def test_numbers_in_headings_follow_the_title_and_name_sections() -> None:
+    """The notebooks promise that `--from` and `--to` accept these numbers."""
+    paths = sorted(ROOT.glob("0*.ipynb"))
+    sections = [f"{number.partition(' ')[0]}." for path in paths for number in sections_of(path)]
+    for path in paths:
+        prose = "\n".join(cell.source for cell in nbformat.read(path, as_version=4).cells)
+        for heading in re.findall(r"^##+ (.+)", prose, re.MULTILINE):
+            assert not heading[0].isdigit()
+            for number in re.findall(r"\d\.[\d.]+", heading):
+                assert any(section.startswith(f"{number}.") for section in sections), heading
 
 
 def notebook_with(*cells: str) -> NotebookNode:
