@@ -13,7 +13,8 @@ from runbook.live.panels import PanelName
 from runbook.pages.board import markup, rows
 from runbook.pages.board.connections import sources_of
 from runbook.pages.board.labels import Labels
-from runbook.pages.board.table import DataTable, Row
+from runbook.pages.board.state import MesosState
+from runbook.pages.board.table import Column, DataTable, Row
 from runbook.pages.markup import quiet, style
 from runbook.site import Site
 
@@ -69,11 +70,15 @@ def _content(site: Site, name: PanelName, labels: Labels) -> tuple[ipywidgets.Wi
     if name in ("masters", "marathons"):
         html, draw = ipywidgets.HTML(), markup.masters if name == "masters" else markup.marathons
         return html, lambda data: markup.put(html, draw(data, labels))
-    rows_of: Callable[[Any], Sequence[Row]]
-    columns, rows_of = {
-        "slaves": (rows.slave_columns, lambda data: rows.slave_rows(data, {**site.names, **data.names})),
+
+    def slave_rows(data: MesosState) -> Sequence[Row]:
+        return rows.slave_rows(data, {**site.names, **data.names})
+
+    tables: Mapping[str, tuple[Callable[[Labels], Sequence[Column]], Callable[[Any], Sequence[Row]]]] = {
+        "slaves": (rows.slave_columns, slave_rows),
         "apps": (rows.app_columns, rows.app_rows),
         "registry": (rows.repository_columns, rows.repository_rows),
-    }[name]
+    }
+    columns, rows_of = tables[name]
     table = DataTable(labels(name), columns(labels), labels, threading.RLock(), sort=0)
     return table, lambda data: table.fill(rows_of(data))
