@@ -8,7 +8,7 @@ from typing import Any
 
 from runbook.events import Event
 from runbook.remote.checks import CheckOutcome, CheckResult
-from runbook.remote.executions import ExecutionLog
+from runbook.remote.executions.execution import ExecutionLog
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import ApplyResult, StepResult
 

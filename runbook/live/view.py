@@ -16,8 +16,8 @@ from runbook._util.interactive import is_interactive, is_kernel
 from runbook.errors import ResultError
 from runbook.live import markup
 from runbook.live.state import LiveState
-from runbook.remote import execution_views
-from runbook.remote.executions import ExecutionLog
+from runbook.remote.executions import views as execution_views
+from runbook.remote.executions.execution import ExecutionLog
 from runbook.remote.modes import Mode
 from runbook.remote.results import ApplyResult
 

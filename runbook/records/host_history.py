@@ -10,8 +10,7 @@ from typing import Any
 from runbook.records.briefing.approvals import approval_of
 from runbook.records.history import UNKNOWN, Attempt, ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.remote import own_commands
-from runbook.remote.executions import Progress
+from runbook.remote.executions.execution import OWN_COMMAND, Progress
 from runbook.remote.modes import Status
 from runbook.views.lines import Line
 
@@ -37,8 +36,7 @@ class ChangingRun:
     attempt: int
     operator: str
     parameters: str
-    parameters_commit: str | None
-    parameters_dirty: bool | None
+    parameter_source: Entry | None
     plan: str | None
     approvals: list[Entry] = field(default_factory=list)
     changes: list[HostChange] = field(default_factory=list)
@@ -103,15 +101,13 @@ class ChangeFilter:
 
 
 def _run_of(history: History, attempt: Attempt) -> ChangingRun:
-    source = history.parameter_sources.get(attempt.number, {})
     return ChangingRun(
         record=history.opened["record"],
         site=history.opened["site"],
         attempt=attempt.number,
         operator=attempt.operator,
         parameters=history.describe_parameters(attempt.number),
-        parameters_commit=source.get("commit"),
-        parameters_dirty=source.get("dirty"),
+        parameter_source=history.parameter_sources.get(attempt.number),
         plan=(history.inputs.get("plan") or {}).get("record"),
     )
 
@@ -131,7 +127,7 @@ def _changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
     for execution in section.executions.unclaimed:
         is_on_host = execution.host in history.hosts and execution.progress is not Progress.PLANNED
         if is_on_host and (execution.host, execution.step) not in unfinished:
-            summary = "; ".join(execution.main_lines) if execution.step == own_commands.LABEL else ""
+            summary = "; ".join(execution.main_lines) if execution.step == OWN_COMMAND else ""
             yield HostChange(
                 execution.time, section.number, (execution.host,), execution.step, execution.verdict, summary
             )

@@ -22,7 +22,7 @@ from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
 from runbook.records.notebook_outputs import outputs_of
 from runbook.records.timeline import timelines
-from runbook.remote.execution_views import folded
+from runbook.remote.executions.views import folded
 from runbook.remote.gates.cost import GateCost
 from runbook.remote.gates.cost_text import CostText
 from runbook.remote.modes import DIFFERING, Status

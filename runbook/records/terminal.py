@@ -14,8 +14,8 @@ from runbook.records.coverage import Coverage
 from runbook.records.grouping import alike, diff_lines, kind_of
 from runbook.records.history import UNKNOWN, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.remote import execution_views
-from runbook.remote.executions import Execution
+from runbook.remote.executions import views as execution_views
+from runbook.remote.executions.execution import Execution
 from runbook.views.marks import MARKS
 
 DIFF_STYLES = {"in": "green", "out": "red", "hunk": "cyan", "head": "dim", "same": ""}

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from runbook._util.wording import first
 from runbook.events import emit
-from runbook.remote import execution_views
 from runbook.remote.diff import masked_diff
-from runbook.remote.executions import Execution
+from runbook.remote.executions import views as execution_views
+from runbook.remote.executions.execution import Execution
 from runbook.remote.modes import Mode, Status
 from runbook.secrets import mask_message
 from runbook.views.frames import pd

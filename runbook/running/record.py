@@ -15,7 +15,7 @@ from runbook.outcomes import Outcome
 from runbook.records import record
 from runbook.records.process import ProcessIdentity
 from runbook.records.stored_scripts import StoredScripts
-from runbook.remote.executions import PLANNED, SENT
+from runbook.remote.executions.execution import PLANNED, SENT
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.running.protocol import Runnable

@@ -28,7 +28,7 @@ from runbook.remote.checks import NOT_ANSWERING, Precondition, require
 from runbook.remote.diff import masked_diff
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.targets import NOT_SELECTED
-from runbook.remote.executions import StepRequests
+from runbook.remote.executions.recording import StepRequests
 from runbook.remote.gates.approval import Approval
 from runbook.remote.gates.limit import VERSION, FileMarks, ProposedChange, is_part_of_a_change
 from runbook.remote.gates.request import GateRequest, diff_hashes

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from runbook.records.planned_changes import count_changes
-from runbook.remote.ssh.script_text import main_lines
+from runbook.remote.executions.execution import main_lines
 from tests.support.lab.chapters import NOTEBOOKS, Rollouts
 
 

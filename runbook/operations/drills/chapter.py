@@ -23,6 +23,7 @@ from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEO
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
+from runbook.remote.executions.recording import NewExecution
 from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
@@ -222,6 +223,7 @@ class FailoverDrill(Operation):
         results = []
         for result in run_concurrently(undo, scenario.victims):
             for execution in result.executions:
+                assert isinstance(execution, NewExecution)
                 execution.record_afterwards()
             results.append(result.record())
         if failed := [f"{result.host}: {result.step}: {result.summary}" for result in results if result.status in BAD]:

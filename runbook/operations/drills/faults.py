@@ -14,11 +14,11 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.daemons import main_pid
 from runbook.remote.engine.step import Step
-from runbook.remote.executions import Execution
+from runbook.remote.executions import script_text
+from runbook.remote.executions.recording import NewExecution
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
-from runbook.remote.ssh import script_text
 from runbook.remote.ssh.shell import MAIN, question, quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
@@ -92,7 +92,7 @@ class InjectedFault:
         step, began = self.ended(record), time.monotonic()
         script = _UNDO.format(absent=step.probe_script, end=step.command)
         output = hosts.only(host).run(script)[host]
-        execution = Execution(host, step.label, script_text.shown(question(script)))
+        execution = NewExecution(host, step.label, script_text.shown(question(script)))
         execution.take(output.status, output.printed)
         if output.ok:
             status, summary = (Status.CHANGED, "run") if output.stdout.strip() else (Status.OK, "")

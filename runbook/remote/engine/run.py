@@ -21,7 +21,6 @@ from runbook.facts.as_found import AsFound
 from runbook.facts.fact import FactUnknown
 from runbook.facts.host import HostFacts
 from runbook.facts.system import DaemonSupport, Platform, SupportLevel
-from runbook.remote import executions
 from runbook.remote.changing import begin_change
 from runbook.remote.checks import Precondition
 from runbook.remote.engine import host_note
@@ -36,6 +35,7 @@ from runbook.remote.engine.step import ANYTHING, NO_PROBE, Step
 from runbook.remote.engine.step_run import NOTHING as NOTHING
 from runbook.remote.engine.step_run import StepRun
 from runbook.remote.engine.undo_log import UndoLog
+from runbook.remote.executions import recording
 from runbook.remote.gates.limit import FileMarks
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import BAD, StepResult
@@ -191,7 +191,7 @@ class HostRun:
 
     def run_script(self, script: str, label: str = "end of a change") -> None:
         """Run the deferred end of a recorded change. Raises StepFailed, RecordError, and the errors of a connection."""
-        execution = executions.sending(self.host, label, script)
+        execution = recording.sending(self.host, label, script)
         piece = Piece("0", script, subject=label)
         (frame,) = self.session.execute([piece], self._deadline, exclusive=True).frames.values()
         execution.end(frame.status, frame.printed)
@@ -406,9 +406,9 @@ class HostRun:
         try:
             transcript = self._execute(pieces, exclusive=True)
         except (ShellBroken, ConnectionLost, DeadlinePassed) as broken:
-            executions.end_all(sent, broken.transcript)
+            _end_all(sent, broken.transcript)
             raise
-        executions.end_all(sent, transcript)
+        _end_all(sent, transcript)
         return transcript
 
     def _execute(self, pieces: Sequence[Piece], exclusive: bool = False) -> Transcript:
@@ -625,6 +625,15 @@ class HostRun:
         for run in runs:
             status = Status.FAILED if run.cut_off else Status.SKIPPED
             self._finish(run, status, *run.given_up("an earlier step failed"))
+
+
+def _end_all(sent: Sequence[tuple[Piece, recording.NewExecution]], transcript: Transcript) -> None:
+    """Record what became of the pieces of one execution, as far as its transcript tells. Raises RecordError."""
+    for piece, execution in sent:
+        if frame := transcript.frames.get(piece.key):
+            execution.end(frame.status, frame.printed)
+        elif transcript.done:
+            execution.end_unrun()
 
 
 def _altered_by(step: Step, pending: dict[str, Step]) -> Step | None:

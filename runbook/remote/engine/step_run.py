@@ -7,13 +7,13 @@ from dataclasses import dataclass, field, replace
 
 from runbook.errors import RunbookError, StepFailed
 from runbook.facts.host import HostFacts
-from runbook.remote import executions
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fetching import PendingFacts
 from runbook.remote.engine.file_marks import marks_of_step
 from runbook.remote.engine.probing import plan_step, plan_step_ahead
 from runbook.remote.engine.step import NO_PROBE, Step
-from runbook.remote.executions import Execution
+from runbook.remote.executions import recording
+from runbook.remote.executions.execution import Execution
 from runbook.remote.modes import Mode, Status
 from runbook.remote.results import StepResult
 from runbook.remote.ssh.relay import Delivery
@@ -116,10 +116,10 @@ class StepRun:
             pieces.append(Piece(place, placing(upload, delivery.path), must_succeed=True))
         return [*pieces, Piece(make, script, must_succeed=True, subject=f"change {self.step.label}")]
 
-    def sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, Execution]]:
+    def sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, recording.NewExecution]]:
         """Record those of the pieces that make its change, before they are sent. Raises RecordError."""
         own = [piece for piece in pieces if piece.key in self.keys]
-        sent = [(piece, executions.sending(host, self.step.label, piece.text)) for piece in own]
+        sent = [(piece, recording.sending(host, self.step.label, piece.text)) for piece in own]
         self.executions += [execution for _, execution in sent]
         return sent
 
@@ -129,7 +129,7 @@ class StepRun:
             script = self.step.script(change)
         except Exception:  # noqa: BLE001 (a user's step need not expect this call in a plan)
             return
-        self.executions.append(executions.planning(host, self.step.label, script))
+        self.executions.append(recording.planning(host, self.step.label, script))
 
     def failure(self, frames: Mapping[str, Frame]) -> StepFailed | None:
         """Return the error of an upload or a script that has exited with one, and keep what it printed."""

@@ -19,7 +19,8 @@ import paramiko
 from runbook._util.wording import duration, size
 from runbook.errors import HostTimeout, HostUnreachable, StepFailed
 from runbook.events import emit_progress
-from runbook.remote import executions, trace
+from runbook.remote import trace
+from runbook.remote.executions import recording
 from runbook.remote.ssh import channels
 from runbook.remote.ssh.connection import reason_of
 from runbook.remote.ssh.heartbeat import BEAT, BEATING
@@ -236,7 +237,7 @@ class _Stream:
         self._is_started = self._is_past_output = False
         self.has_begun = self.has_ended = False
         self._span: trace.Span | None = trace.Span(session.name, lambda: label)
-        self._execution: executions.Execution | None = None
+        self._execution: recording.NewExecution | None = None
         self._status: int | None = None
 
     def __enter__(self) -> _Stream:
@@ -247,7 +248,7 @@ class _Stream:
 
     def record(self, script: str) -> None:
         """Record the script of a change, and its status when the stream is closed. Raises RecordError."""
-        self._execution = executions.sending(self._session.name, self._label, script)
+        self._execution = recording.sending(self._session.name, self._label, script)
 
     def close(self, error: BaseException | None = None) -> None:
         """End the script's input and output. `error` is what has ended the stream. A second call does nothing."""

@@ -15,7 +15,8 @@ from contextlib import contextmanager
 
 from runbook._util.concurrency import poll
 from runbook.errors import NotReady, StepFailed
-from runbook.remote.executions import Execution, Language
+from runbook.remote.executions.execution import Language
+from runbook.remote.executions.recording import NewExecution
 from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import mask
 from runbook.services.mysql.client import CONNECT_TIMEOUT
@@ -101,7 +102,7 @@ class SqlConsole:
         self._dialogue: Dialogue | None = None
         self._pending = bytearray()
         self._is_lost = False
-        self._executions: list[Execution] = []
+        self._executions: list[NewExecution] = []
 
     def __enter__(self) -> SqlConsole:
         return self
@@ -157,7 +158,7 @@ class SqlConsole:
         if not lines:
             yield
             return
-        execution = Execution(self.server.session.name, "MySQL", mask("\n".join(lines)), Language.SQL)
+        execution = NewExecution(self.server.session.name, "MySQL", mask("\n".join(lines)), Language.SQL)
         self._executions.append(execution)
         try:
             yield

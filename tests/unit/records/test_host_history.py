@@ -14,8 +14,9 @@ from runbook import Chapter, cli, events
 from runbook.records import record
 from runbook.records.history import History
 from runbook.records.host_history import ChangeFilter
-from runbook.remote import executions, own_commands
 from runbook.remote.changing import begin_change
+from runbook.remote.executions import recording
+from runbook.remote.executions.execution import OWN_COMMAND
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
 
@@ -73,9 +74,9 @@ def commit(working_directory: Path) -> str:
 
     Path("site.yml").write_text(f"{SITE}# edited\n")
     chapter = Practice.open("site.yml", mode="apply")
-    executions.sending("node2", own_commands.LABEL, "rm /tmp/x").end(0)
+    recording.sending("node2", OWN_COMMAND, "rm /tmp/x").end(0)
     begin_change("node2", "package mesos")
-    executions.sending("node2", "package mesos", "yum install mesos")
+    recording.sending("node2", "package mesos", "yum install mesos")
     chapter.close()
     return git("rev-parse", "HEAD")
 
@@ -84,7 +85,7 @@ def test_one_call_tells_the_history_of_a_host(commit: str) -> None:
     first, second = json.loads(run("list", "--changed", "--host", "node2", "--since", "1h", "--json"))
     assert [change["step"] for change in first["changes"]] == ["file /etc/b", "slave node2 down", "table shop.orders"]
     assert [(gate["name"], gate["by"]) for gate in first["approvals"]] == [("drain-slave", "ops@desk")]
-    assert [(item["parameters_commit"], item["parameters_dirty"]) for item in (first, second)] == [
+    assert [(run["parameter_source"]["commit"], run["parameter_source"]["dirty"]) for run in (first, second)] == [
         (commit, False),
         (commit, True),
     ]

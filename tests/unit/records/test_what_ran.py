@@ -22,7 +22,7 @@ from runbook.events import subscribe
 from runbook.records import journal, record
 from runbook.records.verification import verify
 from runbook.remote.engine.change import Change
-from runbook.remote.executions import Progress
+from runbook.remote.executions.execution import Progress
 from runbook.remote.ssh.streams import write_stream
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command, File, Lines

@@ -7,7 +7,8 @@ import base64
 import pytest
 
 from runbook._util.hashing import sha256
-from runbook.remote.ssh.script_text import KEPT, MAIN, main_lines, shown, shown_output
+from runbook.remote.executions.execution import MAIN, main_lines
+from runbook.remote.executions.script_text import KEPT, shown, shown_output
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.steps import yum
 

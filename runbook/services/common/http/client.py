@@ -47,7 +47,8 @@ from runbook.errors import (
     TunnelFailed,
     UnexpectedAnswer,
 )
-from runbook.remote import executions, trace
+from runbook.remote import trace
+from runbook.remote.executions import recording
 from runbook.remote.presence import cause_of
 from runbook.secrets import mask
 from runbook.services.common.http.routed_pools import RoutedPools, connected_at
@@ -308,13 +309,13 @@ class Endpoint(HttpClient):
         except TunnelFailed as error:
             raise type(error)(f"{self._service(url)}: {error.message}", error.hint) from error
 
-    def _record(self, request: requests.PreparedRequest, body: Any) -> executions.Execution | None:
+    def _record(self, request: requests.PreparedRequest, body: Any) -> recording.NewExecution | None:
         """Record a request that may change something, before it is sent. Raises RecordError."""
         if request.method in _READING:
             return None
         has_data = body is None and request.body is not None
         line = f"{request.method} {redact_url(str(request.url))}"
-        return executions.requesting(self.name or self.address, line, body, has_data=has_data)
+        return recording.requesting(self.name or self.address, line, body, has_data=has_data)
 
     def _send(self, request: requests.PreparedRequest, silence: float) -> BaseHTTPResponse:
         """Send a request, and return the response when its headers have arrived."""

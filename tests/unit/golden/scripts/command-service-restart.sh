@@ -42,9 +42,11 @@ steady() {
 user=$(running_user || id -un)
 (cd / && as_user "$user" true) || exit 1
 old=$(pid_of)
+# the change:
 /usr/hdp/zookeeper/bin/zkServer.sh stop || exit 1
 gone() { [ -z "$old" ] || ! ours "$old"; }
 await gone || { echo zookeeper did not stop within 30 s: process "$old" still runs >&2; exit 1; }
+# the change:
 ( cd / 2>/dev/null || cd /; as_user "$user" env LC_ALL=en_US.UTF-8 /usr/hdp/zookeeper/bin/zkServer.sh start 'a b' ) || exit 1
 failed() {
   echo zookeeper "$1" >&2

@@ -41,6 +41,7 @@ steady() {
 }
 user=$(running_user || id -un)
 (cd / && as_user "$user" true) || exit 1
+# the change:
 ( cd / 2>/dev/null || cd /; as_user "$user" env LC_ALL=en_US.UTF-8 /usr/hdp/zookeeper/bin/zkServer.sh start 'a b' ) || exit 1
 failed() {
   echo zookeeper "$1" >&2

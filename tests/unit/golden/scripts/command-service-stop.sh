@@ -40,6 +40,7 @@ steady() {
   for _ in 1 2 3 4; do sleep 0.5; [ "$("$@")" = "$was" ] || return 1; done
 }
 old=$(pid_of)
+# the change:
 zkServer.sh stop || exit 1
 gone() { [ -z "$old" ] || ! ours "$old"; }
 await gone || { echo zookeeper did not stop within 30 s: process "$old" still runs >&2; exit 1; }

@@ -33,4 +33,5 @@ if selinuxenabled 2>/dev/null; then
   fi 2>/dev/null || :
 fi
 dd if=/dev/null conv=notrunc,fsync status=none of="$t"
-mv -fT "$t" "$p"
+# the change:
+mv -fT "$t" /etc/mesos/zk

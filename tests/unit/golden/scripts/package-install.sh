@@ -45,4 +45,5 @@ failed() {
   hidden "$1" "$2"
 } >&2
 yum -q list runbook-rehearsal >/dev/null || failed runbook-rehearsal runbook-rehearsal
-yum -y -q --setopt=obsoletes=0 install runbook-rehearsal || failed runbook-rehearsal runbook-rehearsal
+# the change:
+yum -y --setopt=obsoletes=0 install runbook-rehearsal || failed runbook-rehearsal runbook-rehearsal

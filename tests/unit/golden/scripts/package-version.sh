@@ -45,6 +45,7 @@ failed() {
   hidden "$1" "$2"
 } >&2
 has() { rpm -q --qf '%{VERSION}-%{RELEASE}\n' mesos | grep -qxF 0.28.0-2.0.16.centos701406; }
-yum -y -q --setopt=obsoletes=0 --setopt='*.skip_if_unavailable=1' --setopt=retries=1 install mesos-0.28.0-2.0.16.centos701406 || failed mesos mesos-0.28.0-2.0.16.centos701406
-has || yum -y -q --setopt=obsoletes=0 --setopt='*.skip_if_unavailable=1' --setopt=retries=1 downgrade mesos-0.28.0-2.0.16.centos701406 || failed mesos mesos-0.28.0-2.0.16.centos701406
+# the change:
+yum -y --setopt=obsoletes=0 --setopt='*.skip_if_unavailable=1' --setopt=retries=1 install mesos-0.28.0-2.0.16.centos701406 || failed mesos mesos-0.28.0-2.0.16.centos701406
+has || yum -y --setopt=obsoletes=0 --setopt='*.skip_if_unavailable=1' --setopt=retries=1 downgrade mesos-0.28.0-2.0.16.centos701406 || failed mesos mesos-0.28.0-2.0.16.centos701406
 has || failed mesos mesos-0.28.0-2.0.16.centos701406

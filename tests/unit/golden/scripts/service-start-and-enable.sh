@@ -1,6 +1,8 @@
 systemctl daemon-reload || exit 1
+# the change:
 systemctl enable mesos-master || { systemctl --no-pager --full -n 20 status mesos-master >&2; exit 1; }
 systemctl reset-failed mesos-master 2>/dev/null
+# the change:
 systemctl start mesos-master || { systemctl --no-pager --full -n 20 status mesos-master >&2; exit 1; }
 steady() {
   was=$("$@") || return 1

@@ -1,5 +1,6 @@
 systemctl daemon-reload || exit 1
 systemctl reset-failed mesos-slave 2>/dev/null
+# the change:
 systemctl restart mesos-slave || { systemctl --no-pager --full -n 20 status mesos-slave >&2; exit 1; }
 steady() {
   was=$("$@") || return 1

@@ -1,6 +1,8 @@
 systemctl daemon-reload || exit 1
+# the change:
 systemctl enable mesos-slave || { systemctl --no-pager --full -n 20 status mesos-slave >&2; exit 1; }
 systemctl reset-failed mesos-slave 2>/dev/null
+# the change:
 systemctl start mesos-slave || { systemctl --no-pager --full -n 20 status mesos-slave >&2; exit 1; }
 steady() {
   was=$("$@") || return 1

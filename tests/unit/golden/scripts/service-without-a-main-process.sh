@@ -1,5 +1,6 @@
 systemctl daemon-reload || exit 1
 systemctl reset-failed iptables 2>/dev/null
+# the change:
 systemctl restart iptables || { systemctl --no-pager --full -n 20 status iptables >&2; exit 1; }
 steady() {
   was=$("$@") || return 1

@@ -783,7 +783,7 @@ def reviewed(monkeypatch: pytest.MonkeyPatch, run: Callable[[], None], without: 
     history.inputs["options"] = {"operation": history.chapters[0].number}
     request = RolloutRequest(Path(), approving=Approving(plan=ReviewedPlan(directory, history, ())))
     supervisor = SimpleNamespace(choices=request.choices, terms=lambda chapter: Terms(), check_lock=lambda: None)
-    supervisor.is_stopping = lambda: False
+    supervisor.is_stopping, supervisor.trace = lambda: False, None
     monkeypatch.setattr(Supervisor, "of_environment", lambda: supervisor)
 
 

@@ -1,27 +1,35 @@
-"""What a change sends, and what comes back: the scripts of hosts and the requests to APIs.
-
-Each is recorded before it is sent, and again when it has ended. So a run that is killed leaves the script on record.
-The engine, `Hosts.run_recorded`, the streams that write and the HTTP client do that, so a step needs no code for it.
-"""
+"""One script, request or SQL statement with its result. The readers of records use this too, so it imports little."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
 from runbook._util.hashing import sha256
-from runbook.events import Event, emit
-from runbook.remote.ssh import script_text
-from runbook.remote.ssh.shell import Piece, Transcript
-from runbook.secrets import mask, mask_data
 
+MAIN = "# the change:\n"
+"""A comment that a script puts before each line that makes its change, apart from preparations and checks."""
+OWN_COMMAND = "own command"
+"""What a command of the operator has in the place of a step's label."""
 PLANNED, SENT, RETURNED = "would_send", "sent", "returned"
 """The events of an execution."""
+
+
+def marked(script: str) -> str:
+    """Return a script that has `MAIN`, so that its lines can be found after others were put before them."""
+    return script if MAIN in script else f"{MAIN}{script}"
+
+
+def main_lines(script: str) -> list[str]:
+    """Return the first command after each `MAIN`, or else the first of the script."""
+    parts = script.split(MAIN)
+    lines = []
+    for part in parts[1:] or parts:
+        commands = (line.strip() for line in part.splitlines())
+        lines.append(next((line for line in commands if line not in ("", "set -e") and line[0] != "#"), ""))
+    return list(dict.fromkeys(filter(None, lines)))
 
 
 class Language(StrEnum):
@@ -68,7 +76,7 @@ class Execution:
     def main_lines(self) -> list[str]:
         """The lines that make the change."""
         if self.language is Language.SCRIPT:
-            return script_text.main_lines(self.text)
+            return main_lines(self.text)
         lines = self.text.splitlines()
         return lines if self.language is Language.SQL else lines[:1]
 
@@ -100,98 +108,6 @@ class Execution:
             **result,
         }
 
-    def end(self, status: int | None, output: str = "") -> None:
-        """Record the status and the output. Without a status, the result stays unknown. Raises RecordError."""
-        self.take(status, output)
-        self._emit(RETURNED, status=status, output=self.output)
-
-    def take(self, status: int | None, output: str) -> None:
-        """Keep the status and the output, and record nothing."""
-        self.status, self.output = status, script_text.shown_output(output)
-        if status is not None:
-            self.progress = Progress.ENDED
-
-    def record_afterwards(self) -> None:
-        """Record what had to run even if the journal could not be written. Raises RecordError."""
-        self.record()
-        self._emit(RETURNED, status=self.status, output=self.output)
-
-    def end_unrun(self) -> None:
-        """Record that a script was not reached, because an earlier one has failed. Raises RecordError."""
-        self.progress = Progress.NOT_RUN
-        self._emit(RETURNED, status=None, output="", ran=False)
-
-    def record(self) -> Execution:
-        """Record its text, and return it. Raises RecordError; it must not be sent then."""
-        kind = PLANNED if self.progress is Progress.PLANNED else SENT
-        self._emit(kind, text=self.text, language=self.language.value)
-        return self
-
-    def _emit(self, kind: str, **fields: object) -> None:
-        emit(event=kind, host=self.host, step=self.step, script=self.key, **fields)
-
-
-def planning(host: str, step: str, script: str) -> Execution:
-    """Record the script that an apply would send. Raises RecordError."""
-    return Execution(host, step, script_text.shown(script), progress=Progress.PLANNED).record()
-
-
-def sending(host: str, step: str, script: str) -> Execution:
-    """Record a script that is about to be sent. The caller ends it. Raises RecordError."""
-    return Execution(host, step, script_text.shown(script)).record()
-
-
-def end_all(sent: Iterable[tuple[Piece, Execution]], transcript: Transcript) -> None:
-    """Record what became of the pieces of one execution, as far as its transcript tells. Raises RecordError."""
-    for piece, execution in sent:
-        if frame := transcript.frames.get(piece.key):
-            execution.end(frame.status, frame.printed)
-        elif transcript.done:
-            execution.end_unrun()
-
-
-# requests
-
-
-@dataclass
-class StepRequests:
-    """The requests of one step of an API."""
-
-    service: str
-    label: str
-    executions: list[Execution] = field(default_factory=list)
-
-    @contextmanager
-    def collecting(self) -> Iterator[None]:
-        """Attribute the requests of this thread to the step."""
-        token = _collecting.set(self)
-        try:
-            yield
-        finally:
-            _collecting.reset(token)
-
-
-_collecting: ContextVar[StepRequests | None] = ContextVar("collecting", default=None)
-
-
-def requesting(service: str, line: str, body: Any = None, *, has_data: bool = False) -> Execution:
-    """Record a request that is about to be sent, without its headers. The caller ends it. Raises RecordError.
-
-    `line` has its method and URL. `body` is what it sends as JSON. Any other data is a payload, and is left out.
-    """
-    lines = [mask(line)]
-    if body is not None:
-        lines.append(json.dumps(mask_data(body), ensure_ascii=False, indent=1))
-    if has_data:
-        lines.append(script_text.CONTENT)
-    step = _collecting.get() or StepRequests(service, "")
-    execution = Execution(step.service, step.label, "\n".join(lines), Language.REQUEST).record()
-    step.executions.append(execution)
-    return execution
-
-
-# reading the events
-
 
 @dataclass
 class ExecutionLog:
@@ -200,7 +116,7 @@ class ExecutionLog:
     all: list[Execution] = field(default_factory=list)
     _by_step: dict[tuple[str, str], list[Execution]] = field(default_factory=dict, repr=False)
 
-    def add(self, event: Event) -> None:
+    def add(self, event: Mapping[str, Any]) -> None:
         """Add an event of an execution."""
         of_step = self._by_step.setdefault((event["host"], event["step"]), [])
         if event["event"] != RETURNED:

@@ -1,4 +1,4 @@
-"""The text of a script as people see it: without its payloads and secrets, and with the lines that matter.
+"""The text of a script as people see it: without its payloads and secrets.
 
 Everything that is shown was sent. What is left out is decided by the script's syntax alone, so it also holds for the
 scripts of a user's steps, and for secrets that the parameters do not declare.
@@ -11,8 +11,6 @@ from functools import lru_cache
 
 from runbook.secrets import MASK, mask, redact
 
-MAIN = "# the change:\n"
-"""A comment that a script puts before each line that makes its change, apart from preparations and checks."""
 CONTENT, HASH = "‹content›", "‹hash›"
 """What stands in the place of a payload, and of a SHA-256: that of a short file can reveal a password in it."""
 KEPT = 2000
@@ -32,11 +30,6 @@ _DECODED = re.compile(r"""(?<=[\s'"])(?:[A-Za-z0-9+/]{4}\n?)+[A-Za-z0-9+/=]{0,4}
 _BASE64 = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}(?:\n[A-Za-z0-9+/]{2,76}={0,2}$)*", re.MULTILINE)
 # After these words, the same digits name an image or a container.
 _SHA256 = re.compile(r"(?<![0-9a-f])(?<!sha256:)(?<!docker kill )(?<!docker rm )[0-9a-f]{64}(?![0-9a-f])")
-
-
-def marked(script: str) -> str:
-    """Return a script that has `MAIN`, so that its lines can be found after others were put before them."""
-    return script if MAIN in script else f"{MAIN}{script}"
 
 
 def shown(script: str) -> str:
@@ -65,13 +58,3 @@ def shown_output(output: str) -> str:
 
 def _unless_digest(match: re.Match[str]) -> str:
     return match[0] if match.string.endswith("sha256:", 0, match.start()) else CONTENT
-
-
-def main_lines(script: str) -> list[str]:
-    """Return the first command after each `MAIN`, or else the first of the script."""
-    parts = script.split(MAIN)
-    lines = []
-    for part in parts[1:] or parts:
-        commands = (line.strip() for line in part.splitlines())
-        lines.append(next((line for line in commands if line not in ("", "set -e") and line[0] != "#"), ""))
-    return list(dict.fromkeys(filter(None, lines)))

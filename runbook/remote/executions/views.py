@@ -10,7 +10,7 @@ from markupsafe import Markup, escape
 
 from runbook._util.stdio import VISIBLE
 from runbook._util.wording import first, plural
-from runbook.remote.executions import Execution, Language, Progress
+from runbook.remote.executions.execution import Execution, Language, Progress
 from runbook.views.marks import LITERAL
 
 HOSTS = 12

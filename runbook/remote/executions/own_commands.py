@@ -11,17 +11,14 @@ from typing import TYPE_CHECKING
 from runbook._util.wording import first
 from runbook.errors import ParameterError, Problem
 from runbook.events import Note, emit
+from runbook.remote.executions import script_text
 from runbook.remote.first_pass import require_fresh_facts
-from runbook.remote.ssh import script_text
 from runbook.secrets import mask
 
 if TYPE_CHECKING:
-    from runbook.remote.hosts import Output
     from runbook.site import Site
     from runbook.views.tables import Table
 
-LABEL = "own command"
-"""What the record has in the place of a step's label."""
 NAMED = 100
 """Maximum number of characters of a command in a note or a caption."""
 
@@ -58,16 +55,15 @@ def announce(script: str, hosts: list[str]) -> None:
     emit(**Note.warning(text).event(), own_command=True)
 
 
-def answers(script: str, outputs: Mapping[str, Output]) -> Table:
-    """Return a row for each different answer, with the hosts that gave it."""
+def answers(script: str, outputs: Mapping[str, tuple[int | None, str]]) -> Table:
+    """Return a row for each different answer. `outputs` has the exit status and the output of each host."""
     import pandas as pd
 
     from runbook.views.tables import Table
 
     hosts: dict[tuple[str, str], list[str]] = {}
-    for host, output in outputs.items():
-        status = "no answer" if output.status is None else str(output.status)
-        hosts.setdefault((status, output.printed), []).append(host)
+    for host, (status, printed) in outputs.items():
+        hosts.setdefault(("no answer" if status is None else str(status), printed), []).append(host)
     rows = [(", ".join(names), status, mask(printed)) for (status, printed), names in hosts.items()]
     return Table(pd.DataFrame(rows, columns=["hosts", "status", "output"]), _named(script), literal=("output",))
 

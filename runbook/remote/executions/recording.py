@@ -1,0 +1,102 @@
+"""Record an execution before it is sent, and again when it has ended. So a killed run leaves its script on record.
+
+The engine, `Hosts.run_recorded`, the streams that write and the HTTP client do that, so a step needs no code for it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from typing import Any, Self
+
+from runbook.events import emit
+from runbook.remote.executions import script_text
+from runbook.remote.executions.execution import PLANNED, RETURNED, SENT, Execution, Language, Progress
+from runbook.secrets import mask, mask_data
+
+
+class NewExecution(Execution):
+    """An execution of this process."""
+
+    def end(self, status: int | None, output: str = "") -> None:
+        """Record the status and the output. Without a status, the result stays unknown. Raises RecordError."""
+        self.take(status, output)
+        self._emit(RETURNED, status=status, output=self.output)
+
+    def take(self, status: int | None, output: str) -> None:
+        """Keep the status and the output, and record nothing."""
+        self.status, self.output = status, script_text.shown_output(output)
+        if status is not None:
+            self.progress = Progress.ENDED
+
+    def record_afterwards(self) -> None:
+        """Record what had to run even if the journal could not be written. Raises RecordError."""
+        self.record()
+        self._emit(RETURNED, status=self.status, output=self.output)
+
+    def end_unrun(self) -> None:
+        """Record that a script was not reached, because an earlier one has failed. Raises RecordError."""
+        self.progress = Progress.NOT_RUN
+        self._emit(RETURNED, status=None, output="", ran=False)
+
+    def record(self) -> Self:
+        """Record its text, and return it. Raises RecordError; it must not be sent then."""
+        kind = PLANNED if self.progress is Progress.PLANNED else SENT
+        self._emit(kind, text=self.text, language=self.language.value)
+        return self
+
+    def _emit(self, kind: str, **fields: object) -> None:
+        emit(event=kind, host=self.host, step=self.step, script=self.key, **fields)
+
+
+def planning(host: str, step: str, script: str) -> NewExecution:
+    """Record the script that an apply would send. Raises RecordError."""
+    return NewExecution(host, step, script_text.shown(script), progress=Progress.PLANNED).record()
+
+
+def sending(host: str, step: str, script: str) -> NewExecution:
+    """Record a script that is about to be sent. The caller ends it. Raises RecordError."""
+    return NewExecution(host, step, script_text.shown(script)).record()
+
+
+# requests
+
+
+@dataclass
+class StepRequests:
+    """The requests of one step of an API."""
+
+    service: str
+    label: str
+    executions: list[Execution] = field(default_factory=list)
+
+    @contextmanager
+    def collecting(self) -> Iterator[None]:
+        """Attribute the requests of this thread to the step."""
+        token = _collecting.set(self)
+        try:
+            yield
+        finally:
+            _collecting.reset(token)
+
+
+_collecting: ContextVar[StepRequests | None] = ContextVar("collecting", default=None)
+
+
+def requesting(service: str, line: str, body: Any = None, *, has_data: bool = False) -> NewExecution:
+    """Record a request that is about to be sent, without its headers. The caller ends it. Raises RecordError.
+
+    `line` has its method and URL. `body` is what it sends as JSON. Any other data is a payload, and is left out.
+    """
+    lines = [mask(line)]
+    if body is not None:
+        lines.append(json.dumps(mask_data(body), ensure_ascii=False, indent=1))
+    if has_data:
+        lines.append(script_text.CONTENT)
+    step = _collecting.get() or StepRequests(service, "")
+    execution = NewExecution(step.service, step.label, "\n".join(lines), Language.REQUEST).record()
+    step.executions.append(execution)
+    return execution
