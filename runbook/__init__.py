@@ -8,7 +8,7 @@
 
 To read the code, begin with the map in docs/architecture.md.
 
-The names here are the interface for steps, chapters and operations of your own (docs/reference/interface.md). Each is
+The names here are the interface for steps, chapters and operations of your own (docs/how-to/add-a-step.md). Each is
 imported when it is first used: `import runbook` loads nothing else, and affects no other package.
 """
 
