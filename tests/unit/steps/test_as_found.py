@@ -102,6 +102,7 @@ def test_a_new_container_keeps_its_policy_and_variables() -> None:
     assert change.content.decode().splitlines()[1:-1] == [
         "export HOST=hub",
         "export LEVEL=2",
+        "# the change:",
         "docker create --name web --restart unless-stopped -e LEVEL -e HOST web:1",
     ]
 
