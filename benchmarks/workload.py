@@ -10,8 +10,8 @@ from paramiko import Channel
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
 from runbook.remote import hosts
 from runbook.remote.engine.step import Step
-from runbook.remote.ssh import session
-from runbook.remote.ssh.state_directory import state_path
+from runbook.remote.ssh import session, state_directory
+from runbook.remote.ssh.shell import quote
 from runbook.steps import File, Package, Service
 
 
@@ -32,11 +32,15 @@ def steps_of(fleet: Fleet) -> Callable[[str], list[Step]]:
 
 
 def keep_state_in(fleet: Fleet) -> None:
-    """Replace /var/lib/runbook in all scripts with a directory per host, since the hosts share one machine."""
+    """Give each host a directory of its own in place of /var/lib/runbook, since the hosts share one machine.
+
+    The path is relative. It cannot be replaced in the scripts, because a fact expects its own path in the answer.
+    """
 
     class SessionWithOwnState(session.SshSession):
         def _converse(self, channel: Channel, script: str, *others: Any) -> int:
-            directory = str(fleet.root(self.login.address) / "state")
-            return super()._converse(channel, script.replace(state_path(), directory), *others)
+            directory = quote(fleet.root(self.login.address))
+            return super()._converse(channel, f"cd {directory} || exit\n{script}", *others)
 
+    state_directory.STATE_DIR = "state"
     hosts.SshSession = SessionWithOwnState  # type: ignore[attr-defined]
