@@ -272,7 +272,8 @@ _RULES: _Rules = (
             ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})""",
     ),
 )
-_TRIGGERS = tuple({word for words, _ in (*_RULES, *_MESSAGE_RULES) for word in words})
+_TRIGGERS = sorted({word for words, _ in (*_RULES, *_MESSAGE_RULES) for word in words})
+_TRIGGER = re.compile("|".join(map(re.escape, _TRIGGERS)))
 _PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
 _JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
 _NAME_BEFORE = re.compile(
@@ -327,8 +328,7 @@ def _by_rules(text: str) -> Iterator[str]:
     block: list[str] = []
     left = 0
     for line in text.splitlines(keepends=True):
-        lower = line.lower()
-        left = 3 if any(word in lower for word in _TRIGGERS) else left - 1
+        left = 3 if _TRIGGER.search(line.lower()) else left - 1
         if left > 0:
             block.append(line)
             continue
@@ -342,10 +342,11 @@ def _by_rules(text: str) -> Iterator[str]:
 
 def _block(text: str, rules: _Rules = _RULES) -> str:
     lower = text.lower()
-    if not any(word in lower for word in _TRIGGERS):  # as in most texts
+    if not _TRIGGER.search(lower):  # as in most texts
         return text
+    present = {word for word in _TRIGGERS if word in lower}
     for words, pattern in rules:
-        if any(word in lower for word in words):
+        if not present.isdisjoint(words):
             text = _compiled(pattern).sub(_without_value, text)
     return text
 
