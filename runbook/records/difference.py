@@ -153,10 +153,11 @@ def with_defaults(parameters: Mapping[str, Any]) -> dict[str, Any]:
     def filled(values: Any, model: type[BaseModel]) -> Any:
         if not isinstance(values, Mapping):
             return values
-        complete = {**model.model_construct().model_dump(mode="json", warnings=False), **values}
-        for name, field in model.model_fields.items():
-            if isinstance(field.default, BaseModel) and name in values:
-                complete[name] = filled(values[name], type(field.default))
+        defaults = model.model_construct()
+        complete = {**defaults.model_dump(mode="json", warnings=False), **values}
+        for name, default in defaults:
+            if isinstance(default, BaseModel) and name in values:
+                complete[name] = filled(values[name], type(default))
         return complete
 
     approvers = parameters.get("approvers", {})

@@ -46,8 +46,9 @@ def guessed_secrets(site: SiteParameters) -> Iterator[GuessedSecret]:
     """Yield each setting of the site and of its hosts that looks like a secret."""
     for role, (of_site, of_host) in DECLARED_IN.items():
         sections = {as_location(of_site): site.value(of_site)}
-        for position, host in enumerate(site.hosts):
-            sections["hosts", position, *as_location(of_host)] = operator.attrgetter(of_host)(host)
+        for position, settings in enumerate(map(operator.attrgetter(of_host), site.hosts)):
+            if settings:
+                sections["hosts", position, *as_location(of_host)] = settings
         for section, settings in sections.items():
             for name, value in settings.items():
                 if looks_secret(role, name, value):

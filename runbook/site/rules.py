@@ -129,10 +129,12 @@ def roles_have_what_they_need(site: SiteParameters, file: ParameterFile) -> Iter
 @rule("mesos.slave.containerizers")
 def containers_have_docker(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     for location, host in located_hosts(site, file):
+        if "docker" in host.roles:
+            continue
         users = [role for role in host.roles if ROLES[role].created_in]
         if "mesos_slave" in host.roles and "docker" in site.on(host).mesos.slave.containerizers.split(","):
             users.append("mesos_slave")
-        if users and "docker" not in host.roles:
+        if users:
             hint = "add the role docker"
             if "mesos_slave" in users:
                 hint += "; a slave without it needs `mesos.slave.containerizers: mesos`"
@@ -241,9 +243,10 @@ def _declarations(
 ) -> Iterator[tuple[DaemonRole, Location, dict[str, Any], dict[str, Any]]]:
     """Yield each `flags` and `settings` of the file: daemon, location, values, and the values that it adds to."""
     for role, (of_site, of_host) in DECLARED_IN.items():
-        yield role, as_location(of_site), site.value(of_site), {}
+        inherited, in_host = site.value(of_site), as_location(of_host)
+        yield role, as_location(of_site), inherited, {}
         for location, host in located_hosts(site, file, role):
-            yield role, (*location, *as_location(of_host)), operator.attrgetter(of_host)(host), site.value(of_site)
+            yield role, (*location, *in_host), operator.attrgetter(of_host)(host), inherited
 
 
 @rule()
@@ -271,6 +274,8 @@ def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> It
 @rule()
 def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     for role, location, settings, inherited in _declarations(site, file):
+        if not settings:
+            continue
         for name, value in settings.items():
             place = (*location, name)
             if file.is_refused(place) or place in file.omitted:
@@ -397,10 +402,13 @@ def two_ports_are_no_range(site: OverridableSite, file: ParameterFile) -> Iterat
 
 def _offered_ports(site: OverridableSite, file: ParameterFile) -> dict[Location, PortRanges]:
     """Return each value of `mesos.slave.ports` that a slave has, by its place."""
-    return {
-        _given(file, location, "mesos.slave.ports")[0]: site.on(host).mesos.slave.ports
+    field = "mesos.slave.ports"
+    of_site = as_location(field)
+    slaves = {
+        (*location, "overrides", field) if field in host.overrides else of_site: host
         for location, host in located_hosts(site, file, "mesos_slave")
     }
+    return {place: site.on(host).mesos.slave.ports for place, host in slaves.items()}
 
 
 # registry

@@ -238,6 +238,8 @@ class HostSlaveParameters(HostFlagsParameters):
 class HostParameters(Parameters):
     """One host. In a loaded site `ssh`, `slave` and `myid` are complete: they include the defaults of the site."""
 
+    # The sections have factories, because pydantic would make a slow, deep copy of a default for each host.
+
     name: Slug  # the name in tables, records and messages
     address: Address  # the address for SSH, which its services also advertise as ip and hostname (0.2, 2.2.4)
     # the services that the host runs
@@ -249,11 +251,11 @@ class HostParameters(Parameters):
     # ZooKeeper's id of this member (2.2.1); null: the position among the zookeeper hosts, from 1
     myid: Annotated[int, Field(strict=True, ge=1, le=255)] | None = None
     observer: Switch = False  # a ZooKeeper member without a vote: it serves clients and does not count for the majority
-    zookeeper: HostZooKeeperParameters = HostZooKeeperParameters()
-    master: HostFlagsParameters = HostFlagsParameters()
-    slave: HostSlaveParameters = HostSlaveParameters()
-    marathon: HostFlagsParameters = HostFlagsParameters()
-    docker: HostDockerParameters = HostDockerParameters()
+    zookeeper: HostZooKeeperParameters = Field(default_factory=HostZooKeeperParameters)
+    master: HostFlagsParameters = Field(default_factory=HostFlagsParameters)
+    slave: HostSlaveParameters = Field(default_factory=HostSlaveParameters)
+    marathon: HostFlagsParameters = Field(default_factory=HostFlagsParameters)
+    docker: HostDockerParameters = Field(default_factory=HostDockerParameters)
 
     _route: Route | None = PrivateAttr(default=None)
 
