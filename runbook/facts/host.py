@@ -105,7 +105,8 @@ class HostFacts:
         self._answers: dict[AnyFact, FactAnswer[Any]] = {}
 
     def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
-        self.load([fact])
+        if fact not in self._answers:
+            self.load([fact])
         return self._answers[fact]
 
     def value(self, fact: Fact[T]) -> T | None:

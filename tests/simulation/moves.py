@@ -185,6 +185,22 @@ class Incident:
 
 
 @dataclass(frozen=True, repr=False)
+class Cut:
+    """The connection breaks in SSH execution number `at` of a command. Its host is unreachable until the command ends.
+
+    `ran`: how many of the pieces have run. `heard`: how many of their answers have arrived.
+    `silences`: the daemons of the host stop answering the operator's machine too.
+    """
+
+    at: int
+    ran: int = 0
+    heard: int = 0
+    silences: bool = False
+
+    __repr__ = sparse_repr
+
+
+@dataclass(frozen=True, repr=False)
 class Command:
     """A run of `runbook rollout`, or of the `operation`.
 
@@ -196,7 +212,7 @@ class Command:
 
     The process dies at its journal entry number `crash`, or after its change number `crash_after`. `meanwhile` happens
     while a person reads gate number `when`; if no person answers, after that many scripts have changed a host.
-    The operator presses Ctrl-C once, at journal entry number `signal`.
+    The operator presses Ctrl-C once, before the product looks for that the `signal`th time. `cut` loses a connection.
 
     A `backup` or `restore` has all `parts` of the model, or these; a restore may name an `app`, or the hosts that are
     `configured`. It takes the last `backup`, the one with this number, or the `newest` of any kind. Before the command,
@@ -218,6 +234,7 @@ class Command:
     crash: int = 0
     crash_after: int = 0
     signal: int = 0
+    cut: Cut | None = None
     meanwhile: Incident | None = None
     when: int = 1
     parts: str = ""

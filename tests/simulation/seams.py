@@ -35,7 +35,7 @@ from runbook.records import record
 from runbook.remote.engine import fetching, host_note
 from runbook.remote.engine.run import HostRun
 from runbook.remote.engine.step import NO_PROBE
-from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.session import ConnectionLost, SshSession
 from runbook.remote.ssh.shell import Frame, Piece, Transcript
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
@@ -51,6 +51,7 @@ from runbook.site import Site
 from . import bad_values, facts, network, shell
 from .invariants import Entry, check_data, check_overrides
 from .model import Cluster, Host, Refused
+from .moves import Cut
 from .network import NotModelled
 from .znodes import Kazoo
 
@@ -60,6 +61,10 @@ class Process(Protocol):
 
     cluster: Cluster
     acting: network.Acting
+    cut_off: Host | None
+
+    def executing(self, host: Host, effects: Sequence[int]) -> Cut | None:
+        """Return how the connection breaks in the execution that begins."""
 
     def append(self, entry: Entry) -> None:
         """Write to the journal."""
@@ -112,15 +117,22 @@ class _OneThread:
 def _execute(session: SshSession, pieces: Iterable[Piece], *arguments: object, **options: object) -> Transcript:
     process, run = World.process, World.run
     World.run, host = None, process.cluster.hosts[session.name]
-    if host.lost or host.firewalled:
+    if host.lost or host.firewalled or host is process.cut_off:
         raise HostUnreachable(f"{host.name}: no answer") from TimeoutError()
-    transcript = Transcript(done=True)
-    for piece in pieces:
+    pieces, transcript = list(pieces), Transcript(done=True)
+    effects = [number for number, piece in enumerate(pieces, 1) if piece.key.startswith(("change-", host_note.KEY))]
+    cut = process.executing(host, effects)
+    for piece in pieces[: cut.ran] if cut else pieces:
         frame = transcript.frames[piece.key] = _frame(process, host, run, piece)
         if frame.status:
             break
     if any(key.startswith("change-") for key in transcript.frames):
         process.between_changes()
+    if cut:
+        heard = dict(list(transcript.frames.items())[: cut.heard])
+        if cut.heard == len(transcript.frames) - 1:  # the last piece was seen to begin
+            heard[pieces[cut.heard].key] = Frame()
+        raise ConnectionLost(f"{host.name}: connection lost", None, Transcript(heard))
     return transcript
 
 

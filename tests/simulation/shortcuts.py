@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from runbook import events
+from runbook.facts import HostFacts
 from runbook.operations.backup import configuration
 from runbook.records.process import ProcessIdentity
 from runbook.remote.engine.step import check_name, check_path
@@ -17,6 +18,7 @@ from runbook.remote.hosts import Hosts
 from runbook.rollout import outline, shared_facts
 from runbook.services.common import typed_table
 from runbook.services.common.daemon import addresses, hiding
+from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos import flags as mesos_flags
 from runbook.services.mesos.configuration import desired_master
 from runbook.services.mesos.master.checks import MasterEnsemble
@@ -75,6 +77,11 @@ def _of_bytes(function: Callable[..., Any]) -> Callable[..., Any]:
     return lambda chunks, name: parse((b"".join(chunks),), name)
 
 
+def _of_reading(source: object, host: HostFacts, pending: frozenset[str] = frozenset()) -> object:
+    """A reading fetches no fact twice, so what follows from it does not change."""
+    return id(source), id(host), pending
+
+
 def _content(frame: Any) -> object:
     return repr(list(frame.columns)), repr(frame.to_numpy().tolist())
 
@@ -99,6 +106,7 @@ _METHODS = [
     (config.ZooCfg, "parse", _remembered(config.ZooCfg.parse, lambda *arguments: repr(arguments))),
     (config.ServerLine, "parse", functools.cache(config.ServerLine.parse)),
     *((kind, "ask", _observation(kind.ask)) for kind in (Ensemble, MasterEnsemble, Registrations)),
+    (Flags, "read", _remembered(Flags.read, _of_reading, size=50)),
     (Registrations, "table", _remembered(Registrations.table, lambda *arguments: repr(arguments))),
     (shared_facts, "astuple", functools.cache(shared_facts.astuple)),
     (store, "version", functools.cache(store.version)),

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
+from . import stops
 from .bad_values import EDITS, VOTING
 from .model import MASTER, SLAVE, ZOOKEEPER, Cluster
 from .moves import Command, Edit, Incident, Setup
@@ -22,8 +25,7 @@ HARMLESS = {
     "3": [Edit("timeout", "6mins"), Edit("timeout", "7mins")],
 }
 FILES = ("same", "corrected", "reverted")
-SAMPLE = 103
-"""`make test` takes a sample of the cases; the long part `sweep` takes all."""
+VALUES = ("harmless", "exits", "hangs")
 
 
 @pytest.fixture(autouse=True)
@@ -42,22 +44,6 @@ def _begin(chapter: str, edit: Edit) -> Simulation:
     return simulation
 
 
-def _stops(chapter: str, edit: Edit) -> list[Command]:
-    """Return an apply for each way and point at which it can stop. Only entries near a change are points."""
-    simulation = _begin(chapter, edit)
-    simulation.run(Command())
-    judge = simulation.runs[-1].judge
-    kinds = [entry["event"] for entry in judge.entries]
-    entries = range(kinds.index("undo_log"), len(kinds) - kinds[::-1].index("undo_log") + 2)
-    return [
-        Command(approval=""),
-        Command(approval="n"),
-        *(Command(crash_after=number) for number in range(1, len(judge.changes) + 1)),
-        *(Command(crash=number) for number in entries),
-        *(Command(signal=number) for number in entries),
-    ]
-
-
 def _reboot(cluster: Cluster, daemon: str) -> None:
     for host in [host for host in cluster.hosts.values() if daemon in host.enabled or daemon in host.processes]:
         cluster.stop(host, daemon)
@@ -65,40 +51,64 @@ def _reboot(cluster: Cluster, daemon: str) -> None:
     cluster.wait(PAUSE)
 
 
-def _stop_and_go_on(chapter: str, edit: Edit, stop: Command, file: str) -> None:
-    simulation, daemon = _begin(chapter, edit), DAEMONS[chapter]
-    cluster, is_bad = simulation.cluster, edit in EDITS[chapter]
-    tasks = set(cluster.tasks)
-    simulation.play(stop)
-    was_killed = simulation.runs[-1].crashed
-    if not was_killed:
-        assert len(cluster.ready(daemon)) == 3, "a daemon is left down"
-        for name, process in cluster.running(daemon).items():
-            assert process.files.items() <= cluster.hosts[name].files.items(), f"{name} is left with untried files"
+def _stop(simulation: Simulation, command: Command) -> Cluster:
+    """Run an apply that may stop, and return what it leaves. Only a kill, or a host out of reach, leaves work to do."""
+    cluster, daemon = simulation.cluster, DAEMONS[simulation.setup.subject]
+    simulation.play(command)
+    run = simulation.runs[-1]
+    for name in () if run.crashed else simulation.parameters.hosts:
+        host = cluster.hosts[name]
+        if host is not run.cut_off:
+            assert name in cluster.ready(daemon), f"{name} is left down"
+            assert host.processes[daemon].files.items() <= host.files.items(), f"{name} is left with untried files"
+    return cluster
 
+
+def _go_on(chapter: str, edit: Edit, left: Cluster, file: str) -> None:
+    """Apply a file to the cluster that the apply of `edit` has left, and restart every daemon."""
+    simulation = _begin(chapter, edit)
+    tasks = set(simulation.cluster.tasks)
+    cluster = simulation.cluster = copy.deepcopy(left)
     reverted = Edit(edit.name, getattr(Parameters(), edit.name))
     simulation.play({"same": edit, "corrected": HARMLESS[chapter][1], "reverted": reverted}[file])
-    fails = is_bad and file == "same"
+    fails = edit in EDITS[chapter] and file == "same"
     assert simulation.run(Command()) is not fails, simulation.runs[-1].error
 
-    _reboot(cluster, daemon)
+    _reboot(cluster, DAEMONS[chapter])
     expected = Parameters() if fails else simulation.parameters
     assert not list(expected.differences(cluster, chapter))
-    assert was_killed or set(cluster.tasks) == tasks
+    assert set(cluster.tasks) == tasks
 
 
-@pytest.mark.parametrize("every", [SAMPLE, pytest.param(1, marks=pytest.mark.long(part="sweep"))])
-@pytest.mark.parametrize("value", ["harmless", "exits", "hangs"])
+def _edit(chapter: str, value: str) -> Edit:
+    return {"harmless": HARMLESS[chapter][0], "exits": EDITS[chapter][0], "hangs": EDITS[chapter][1]}[value]
+
+
+@pytest.mark.parametrize("value", VALUES)
 @pytest.mark.parametrize("chapter", DAEMONS)
-def test_a_new_apply_ends_a_change_that_stopped_anywhere(chapter: str, value: str, every: int) -> None:
-    edit = {"harmless": HARMLESS[chapter][0], "exits": EDITS[chapter][0], "hangs": EDITS[chapter][1]}[value]
-    cases = list(itertools.product(_stops(chapter, edit), FILES))
-    for stop, file in cases[::every]:
-        try:
-            _stop_and_go_on(chapter, edit, stop, file)
-        except AssertionError as error:
-            error.add_note(f"after {stop}, with the {file} file")
-            raise
+def test_a_new_apply_ends_a_change_that_stopped_at_some_points(chapter: str, value: str) -> None:
+    edit = _edit(chapter, value)
+    points = stops.points(partial(_stop, _begin(chapter, edit), Command()))
+    kills = [stop for stop in points if stop.crash_after]
+    signals = [stop for stop in points if stop.signal]
+    cuts = [stop for stop in points if stop.cut and stop.cut.ran]
+    for turn, kind in enumerate((kills, signals, cuts)):
+        stop, file = kind[len(kind) // 2], FILES[(turn + VALUES.index(value)) % len(FILES)]
+        with stops.noting(f"after {stop}, with the {file} file"):
+            _go_on(chapter, edit, _stop(_begin(chapter, edit), stop), file)
+
+
+@pytest.mark.long(part="sweep")
+@pytest.mark.parametrize("value", VALUES)
+@pytest.mark.parametrize("chapter", DAEMONS)
+def test_a_new_apply_ends_a_change_that_stopped_anywhere(chapter: str, value: str) -> None:
+    edit = _edit(chapter, value)
+    left = {stop: _stop(_begin(chapter, edit), stop) for stop in (Command(approval=""), Command(approval="n"))}
+    left |= stops.at_every_point(partial(_stop, _begin(chapter, edit), Command()))
+    states = {stops.state_of(cluster): stop for stop, cluster in left.items()}
+    for stop, file in itertools.product(states.values(), FILES):
+        with stops.noting(f"after {stop}, with the {file} file"):
+            _go_on(chapter, edit, left[stop], file)
 
 
 @pytest.mark.parametrize("chapter", DAEMONS)
