@@ -20,7 +20,7 @@ from runbook.remote.checks import Precondition
 from runbook.remote.diff import Differences, before_after
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStateStep
-from runbook.remote.engine.restartable import DaemonReading, Restartable
+from runbook.remote.engine.restartable import DaemonReading, Restartable, drift_by_time
 from runbook.remote.engine.step import check_name, check_path
 from runbook.remote.gates.request import GateRequest
 from runbook.remote.gates.tasks import TaskListing
@@ -89,13 +89,6 @@ def started_at(host: HostFacts, process: HostProcess) -> float:
     return latest
 
 
-def _edited_since(name: str, host: HostFacts, started: float, path: str) -> dict[str, bool]:
-    """Return `Restartable.drift_in` of a daemon that does not show its settings: the time of a newer file."""
-    if not newer(name, host, started, frozenset(), [path]):
-        return {}
-    return {f"modified at {host.need(PathStatus(path)).modified}": False}
-
-
 def _outdated(files: Sequence[str]) -> tuple[str, str]:
     return f"older than {', '.join(files)}", "current"
 
@@ -145,7 +138,9 @@ class _Guarded(FactStateStep, DaemonStep, Restartable):
 
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
         started = self.read_daemon(host).started
-        return _edited_since(self.label, host, started, path) if started else {}
+        if not started or not newer(self.label, host, started, frozenset(), [path]):
+            return {}
+        return drift_by_time(host.need(PathStatus(path)).modified, is_costly=False)
 
     def reviewed(self, change: Change) -> Sequence[str]:
         # The diff lists the reasons for a restart, of which a plan cannot know those that earlier sections will cause.

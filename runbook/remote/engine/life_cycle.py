@@ -55,6 +55,11 @@ class UnprovedWrite:
         return [file.path for file in self.files]
 
 
+def paths_of(writes: Iterable[UnprovedWrite]) -> list[str]:
+    """Return the paths of these writes, sorted and each once."""
+    return sorted({path for write in writes for path in write.paths})
+
+
 @dataclass(frozen=True)
 class OpenRestart:
     """The start or restart by the step `label`, from the first write for it until its daemon is back or rolled back.
@@ -135,7 +140,7 @@ class HostUndo:
         if not (earlier or writes or (daemon.instance and (change.keeps_former or irreversible))):
             return self
         # A shared file that this host did not need was not changed for the daemon, but repaired on other hosts.
-        written = {path for write in self.revocable(restart.record) for path in write.paths}
+        written = paths_of(self.revocable(restart.record))
         shared = tuple(path for path in restart.former.shared if path in written)
         former = replace(restart.former, shared=shared)
         return self.with_restart(replace(restart, former=former, irreversible=irreversible, has_begun=True))
@@ -144,7 +149,7 @@ class HostUndo:
         """Return the state with a restart whose rollback is due."""
         if not restart.failed or restart.failed in restart.loaded:
             return self.with_restart(restart)
-        paths = tuple(sorted({path for write in self.read_by(restart.former) for path in write.paths}))
+        paths = tuple(paths_of(self.read_by(restart.former)))
         return self.with_restart(replace(restart, loaded={restart.failed: paths}))
 
     def with_confirmed(self, restart: OpenRestart) -> HostUndo:
@@ -181,7 +186,7 @@ class HostUndo:
         for restart in self.restarts:
             if restart.record == apart_from:
                 continue
-            paths = first(sorted({path for write in self.read_by(restart.former) for path in write.paths}), 6)
+            paths = first(paths_of(self.read_by(restart.former)), 6)
             if restart.failed is not None:
                 state = "did not come back, and is not rolled back"
             elif restart.has_begun:

@@ -66,7 +66,7 @@ class Restartable(FactStep):
         daemon = self.read_daemon(host)
         file = host.value(PathStatus(path)) if path in daemon.costly else None
         if file is not None and file.modified > daemon.started:
-            return {f"modified at {file.modified}": True}
+            return drift_by_time(file.modified, is_costly=True)
         return {}
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:
@@ -88,6 +88,11 @@ class Restartable(FactStep):
     def discard_script(self, former: DaemonReading) -> str:
         """Return the sh text that removes what a change with `Change.keeps_former` has kept."""
         return ""
+
+
+def drift_by_time(modified: float, *, is_costly: bool) -> dict[str, bool]:
+    """Return `Restartable.drift_in` of a daemon that does not show its settings: the time of a newer file."""
+    return {f"modified at {modified}": is_costly}
 
 
 def as_daemon(step: Step) -> Restartable | None:

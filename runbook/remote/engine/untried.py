@@ -13,7 +13,7 @@ from runbook.errors import RecordError, RunbookError
 from runbook.events import Note, emit, emit_note
 from runbook.facts import HostFacts
 from runbook.remote.engine.former_files import FormerFile, KeptFile
-from runbook.remote.engine.life_cycle import UnprovedWrite
+from runbook.remote.engine.life_cycle import UnprovedWrite, paths_of
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.rollback import make_back, paths_with, way_back
 from runbook.remote.engine.run import HostRun
@@ -50,12 +50,12 @@ def _on_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator[Note]:
         except RecordError:
             raise
         except RunbookError as error:
-            paths = sorted({path for write in writes for path in write.paths})
+            paths = paths_of(writes)
             yield Note.warning(f"{_STAYS} {first(paths, 6)}, which could not be taken back: {error.message}")
     state = undo[run.host]
     for restart in state.restarts:  # of a later chapter, for a file that an earlier one has written
         if restart.label not in undo.daemons(run.host) and restart.record == run.record and not restart.has_begun:
-            paths = sorted({path for write in state.read_by(restart.former) for path in write.paths})
+            paths = paths_of(state.read_by(restart.former))
             yield Note.warning(f"{restart.label} was not restarted: {_STAYS} {first(paths, 6)}")
 
 

@@ -12,6 +12,7 @@ from runbook.facts.files import text_of
 from runbook.services.common.daemon.reverting import Revertible
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.settings import DaemonJson
+from runbook.services.docker.writing import SHARED_LIST
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,6 @@ def _by_member(content: Mapping[str, Any]) -> dict[str, Any]:
     for key, value in content.items():
         if isinstance(value, dict):
             settings |= {f"{key} {member}": item for member, item in value.items()}
-        elif key != "insecure-registries":  # chapter 7 adds to this list
+        elif key != SHARED_LIST:
             settings[key] = value
     return settings

@@ -33,7 +33,7 @@ WRITTEN = state_path("docker-settings")
 The time of daemon.json does not show that: chapter 7 edits it without a restart.
 """
 
-_SHARED = "insecure-registries"
+SHARED_LIST = "insecure-registries"
 """The list to which chapter 7 adds the site's registry."""
 _WITHOUT_OPTION = frozenset({"features", "builder", "proxies"})
 _WITHOUT_KEY = frozenset({"help", "version", "validate", "config-file"})
@@ -48,8 +48,8 @@ class DeclaredDockerSettings(JsonMembers):
     @classmethod
     def of(cls, declared: Mapping[str, Any]) -> DeclaredDockerSettings:
         """Return the step for the `settings` of a host."""
-        members = {key: value for key, value in declared.items() if key != _SHARED}
-        included = {key: value for key, value in declared.items() if key == _SHARED}
+        members = {key: value for key, value in declared.items() if key != SHARED_LIST}
+        included = {key: value for key, value in declared.items() if key == SHARED_LIST}
         return cls(SETTINGS, members, included, declared=declared)
 
     @property
