@@ -355,6 +355,23 @@ def test_a_drift_that_was_repaired_does_not_return(shop: Shop) -> None:
     assert shop.path("node1").read_text() == "good"
 
 
+@pytest.mark.parametrize(("knows_reader", "left"), [(True, "drift"), (False, "exits")])
+def test_the_time_of_a_costly_file_decides_only_if_no_daemon_was_asked_about_it(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, knows_reader: bool, left: str
+) -> None:
+    """The daemon calls the drift harmless, if it is asked. Its time shows only that the daemon never ran with it."""
+    read, path = CommandService.read_daemon, str(shop.path("node1"))
+    monkeypatch.setattr(CommandService, "read_daemon", lambda *arguments: replace(read(*arguments), costly=(path,)))
+    shop.hosts = shop.hosts.only("node1")
+    shop.path("node1").write_text("drift")
+    readers = {"read_by": lambda host: [shop.service(host)]} if knows_reader else {}
+    shop.hosts = replace(shop.hosts, undo=UndoLog())
+    shop.hosts.apply(lambda host: [shop.file(host, "exits")], **readers)
+    with pytest.raises(ApplyFailed):
+        shop.roll("exits")
+    assert shop.path("node1").read_text() == left
+
+
 @pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "writes": 3}', '{"format": 1, "writes": [{"files": []}]}'])
 def test_a_damaged_note_is_reported_and_set_aside_by_the_next_change(shop: Shop, text: str) -> None:
     _note(shop).write_text(text)

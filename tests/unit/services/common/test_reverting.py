@@ -2,17 +2,27 @@
 
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from runbook.operations.adopt.survey import daemon_steps
 from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import FormerSetting
-from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision
+from runbook.remote.hosts import Hosts
+from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision, label_of
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.revertible import RevertibleDaemonJson
+from runbook.services.mesos.master.chapter import MesosMasters
+from runbook.services.syslog.steps import HEADER
+from runbook.services.zookeeper import steps as zookeeper
+from runbook.services.zookeeper.chapter import ZooKeeper
+from runbook.services.zookeeper.process import OWN_UNIT, UNIT_FILE
 from runbook.site import Site
+from runbook.site.declared import DECLARED_IN
 from runbook.steps.json_file import merge_patch
-from tests.support.models.host import ModelHost
+from tests.support.models.host import ModelHost, on_models
+from tests.support.running.opening import opener
 
 FORMAT_1 = Path(__file__).parents[3] / "payloads" / "host-notes" / "format-1.json"
 
@@ -80,3 +90,45 @@ def test_a_note_of_format_1_opens():
     assert "zoo.cfg" in unfinished
     assert note.replaced["service zookeeper"]["maxClientCnxns"].written == ("200",)
     assert note.confirmed
+
+
+def test_the_former_settings_are_kept_under_the_label_of_their_daemon():
+    hosts = [{"name": f"node{n}", "address": f"127.0.0.{n}", "roles": list(DECLARED_IN)} for n in (1, 2, 3)]
+    site = Site.parse(json.dumps({"name": "x", "hosts": hosts}), Path("x.yml"))
+    steps = [zookeeper.service(site), *daemon_steps(site).values()]
+    assert [step.label for step in steps] == [label_of(role) for role in DECLARED_IN]
+
+
+def leftovers(emitted):
+    return [event["text"] for event in emitted if event["event"] == "note" and " stays, although" in event["text"]]
+
+
+def three_hosts(**parameters):
+    roles = ["zookeeper", "mesos_master"]
+    hosts = [{"name": f"node{n}", "address": f"127.0.0.{n}", "roles": roles} for n in (1, 2, 3)]
+    return json.dumps({"name": "x", "hosts": hosts, **parameters})
+
+
+def have(monkeypatch, path, mark):
+    """Give node1 our file, node2 that of an administrator, and node3 none."""
+    hosts = {"node1": ModelHost().write(path, f"{mark}\n"), "node2": ModelHost().write(path, "# theirs\n")}
+    on_models(monkeypatch, lambda name: hosts.get(name, ModelHost()))
+
+
+@pytest.mark.parametrize(("mode", "is_named"), [("plan", True), ("verify", False)])
+def test_a_plan_names_our_rotation_that_stays(working_directory, monkeypatch, emitted, mode, is_named):
+    text = three_hosts(improvements={"log_rotation": False})
+    path = Site.parse(text, Path("x.yml")).syslog.config
+    have(monkeypatch, path, HEADER)
+    opener(MesosMasters, working_directory)(text, mode).syslog()
+    named = [f"node1: {path} stays, although improvements.log_rotation is false"] * is_named
+    assert [note.partition(";")[0] for note in leftovers(emitted)] == named
+
+
+@pytest.mark.parametrize("at_boot", [False, True])
+def test_a_plan_names_our_unit_that_stays(working_directory, monkeypatch, emitted, at_boot):
+    have(monkeypatch, UNIT_FILE, OWN_UNIT)
+    monkeypatch.setattr(Hosts, "rolling", Mock(return_value=None))
+    opener(ZooKeeper, working_directory)(three_hosts(zookeeper={"start_at_boot": at_boot}), "plan").start()
+    named = [f"node1: {UNIT_FILE} stays, although zookeeper.start_at_boot is false"] * (not at_boot)
+    assert [note.partition(";")[0] for note in leftovers(emitted)] == named
