@@ -38,7 +38,7 @@ def turn(
 ) -> Iterator[Move]:
     """Yield a bad value, and its apply, which is resumed as often as it is killed. Some turns have an incident."""
     yield choose(EDITS[simulation.setup.subject])
-    kills = [{}, {"crash_after": choose(range(1, 11))}, {"crash": choose(range(1, 90))}]
+    kills = [{}, {"crash_after": choose(range(1, 11))}, {"crash": choose(range(1, 130))}]
     trouble = choose([{}, {}, {"meanwhile": incident(), "when": choose(range(1, 9))}])
     yield Command(**choose(kills), **trouble)
     if simulation.runs[-1].crashed:

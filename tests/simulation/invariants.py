@@ -73,6 +73,7 @@ class Judge:
         self._announced: list[Entry] = []
         self._omitted = ""  # the last thing that the section left out
         self._open: list[tuple[str, str]] = []  # changes that have no result yet
+        self._sent: dict[tuple[str, str], bool] = {}  # scripts that have not returned, and whether each has run
         self._extra: set[str] = set()  # tasks that the command added to an app, to replace others
 
     # changes
@@ -118,6 +119,11 @@ class Judge:
                     self._judge_approvers(action, host, task)
                     self._judge_end(action, task, apps[task.app][3] if task.app else 0)
             check_data(cluster)
+
+    def running_script(self, host: str, step: str) -> None:
+        """The journal has the script of a change before that runs."""
+        require((host, step) in self._sent, "record", f"the script of '{step}' on {host} is not in the journal")
+        self._sent[host, step] = True
 
     def _announcement(self, host: str, what: str) -> str | None:
         """Return the step under which the journal has announced a change."""
@@ -219,6 +225,10 @@ class Judge:
         match entry["event"]:
             case "change_started":
                 self._announced.append(entry)
+            case "sent":
+                self._sent[entry["host"], entry["step"]] = False
+            case "returned":
+                self._read_returned(entry)
             case "step":
                 self._read_step(entry)
             case "gate" if entry["answer"] == "approved":
@@ -236,6 +246,11 @@ class Judge:
                 complete = entry["outcome"] == "ok" or (entry["outcome"] == "changed" and not entry.get("omissions"))
                 require(not (complete and self._omitted), "record", f"{entry['section']} hides {self._omitted}")
                 self._omitted = ""
+
+    def _read_returned(self, entry: Entry) -> None:
+        has_run, script = self._sent.pop((entry["host"], entry["step"])), f"'{entry['step']}' on {entry['host']}"
+        require(has_run or entry["status"] is None, "record", f"{script} has an exit status, but did not run")
+        require(not has_run or entry.get("ran", True), "record", f"{script} has run, but is recorded as not run")
 
     def _read_step(self, entry: Entry) -> None:
         key, status = (entry["host"], entry["step"]), entry["status"]

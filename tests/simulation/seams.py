@@ -49,7 +49,7 @@ from runbook.services.syslog import steps as syslog
 from runbook.site import Site
 
 from . import bad_values, facts, network, shell
-from .invariants import Entry, check_data, check_overrides
+from .invariants import Entry, Judge, check_data, check_overrides
 from .model import Cluster, Host, Refused
 from .moves import Cut
 from .network import NotModelled
@@ -61,6 +61,7 @@ class Process(Protocol):
 
     cluster: Cluster
     acting: network.Acting
+    judge: Judge
     cut_off: Host | None
 
     def executing(self, host: Host, effects: Sequence[int]) -> Cut | None:
@@ -175,6 +176,7 @@ def _frame(process: Process, host: Host, run: HostRun | None, piece: Piece) -> F
     planned = run._runs[int(index)]
     if kind == "probe":
         return Frame("" if piece.text == NO_PROBE else shell.probe(host, planned.step), status=0)
+    process.judge.running_script(host.name, planned.step.label)
     try:
         with process.acting(host.name, planned.step.label), bad_values.keeping(host, piece.text, process.cluster.now):
             shell.perform(process.cluster, host, planned.step, planned.attempted)

@@ -5,6 +5,7 @@ The command runs once. At each point the process forks, and the child stops ther
 
 from __future__ import annotations
 
+import gc
 import os
 import pickle
 import traceback
@@ -56,6 +57,7 @@ def at_every_point(scenario: Scenario) -> dict[Command, Cluster]:
                 outcomes[command] = pickle.load(pipe)
             os.waitpid(child, 0)
         else:
+            gc.disable()  # a collection would copy every page of the parent
             run.command, to_parent = command, os.fdopen(writing, "wb")
 
     with pytest.MonkeyPatch.context() as patch:
