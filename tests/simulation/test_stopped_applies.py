@@ -54,11 +54,16 @@ def _reboot(cluster: Cluster, daemon: str) -> None:
 def _stop(simulation: Simulation, command: Command) -> Cluster:
     """Run an apply that may stop, and return what it leaves. Only a kill, or a host out of reach, leaves work to do."""
     cluster, daemon = simulation.cluster, DAEMONS[simulation.setup.subject]
+    before = _files(cluster)
     simulation.play(command)
     run = simulation.runs[-1]
     for name in () if run.crashed else simulation.parameters.hosts:
         host = cluster.hosts[name]
-        if host is not run.cut_off:
+        if host is run.cut_off:
+            continue
+        if run.cut_off and run.command.cut.silences and f"the cluster can do without {name}" in str(run.error):
+            assert host.files == before[name], f"{name} lacks its former files"  # the quorum forbids its restart
+        else:
             assert name in cluster.ready(daemon), f"{name} is left down"
             assert host.processes[daemon].files.items() <= host.files.items(), f"{name} is left with untried files"
     return cluster
