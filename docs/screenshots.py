@@ -138,10 +138,10 @@ def chapter(page: Page, site: Path) -> Iterator[None]:
         page.goto(address.format("01_zookeeper.ipynb"))
         page.get_by_text("| Idle").wait_for()
         page.keyboard.press("Control+b")  # hides the file browser
-        page.locator(".jp-TableOfContents").get_by_text("2.2.2 List of members").click()
+        page.locator(".jp-TableOfContents").get_by_text("List the members (2.2.2)").click()
         cell = page.locator(".jp-CodeCell", has_text="zookeeper.server_lines()")
         cell.locator("details summary").first.click()
-        heading = page.get_by_role("heading", name="2.2.2 List of members")
+        heading = page.get_by_role("heading", name="List the members (2.2.2)")
         heading.evaluate("heading => heading.closest('.jp-Cell').scrollIntoView()")
         page.mouse.move(0, 0)  # no row is highlighted
         yield

@@ -213,7 +213,7 @@ def test_gate_of_the_durability_test_names_task_host_and_data(cluster: Cluster) 
 )
 def test_the_kill_of_the_durability_test_is_noted(output: Output, note: str, monkeypatch: pytest.MonkeyPatch) -> None:
     hosts, notes = MagicMock(), []
-    hosts.only.return_value.run.return_value = {"node1": output}
+    hosts.only.return_value.run_recorded.return_value = {"node1": output}
     for name in ("DataHost", "Account", "checks", "check", "begin_change"):
         monkeypatch.setattr(durability, name, MagicMock())
     durability.DataHost.ask.return_value.of_task.return_value = MagicMock(id="abcdef", short="abc")
