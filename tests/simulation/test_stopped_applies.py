@@ -61,8 +61,8 @@ def _stop(simulation: Simulation, command: Command) -> Cluster:
         host = cluster.hosts[name]
         if host is run.cut_off:
             continue
-        if run.cut_off and run.command.cut.silences and f"the cluster can do without {name}" in str(run.error):
-            assert host.files == before[name], f"{name} lacks its former files"  # the quorum forbids its restart
+        if run.cut_off and f"the cluster can do without {name}" in str(run.error):
+            assert host.files == before[name], f"{name} lacks its former files"  # its restart awaits a known quorum
         else:
             assert name in cluster.ready(daemon), f"{name} is left down"
             assert host.processes[daemon].files.items() <= host.files.items(), f"{name} is left with untried files"
