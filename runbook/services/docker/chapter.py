@@ -66,9 +66,10 @@ class DockerHosts(ChapterWithApps):
         return self.hosts("docker").for_daemons()
 
     def examine_site(self) -> None:
-        self._chapter_run.use_site(self._with_reverted)
+        self._chapter_run.use_site(self.site_with_reverted)
 
-    def _with_reverted(self) -> Site:
+    def site_with_reverted(self) -> Site:
+        """Return the site with the former values of the settings whose lines were deleted."""
         members = self.members.selected()
         return with_reverted(self.site, members, "docker", [RevertibleDaemonJson(self.site, host) for host in members])
 

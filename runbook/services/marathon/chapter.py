@@ -104,9 +104,10 @@ class MarathonChapter(ChapterWithApps):
 
     def examine_site(self) -> None:
         refuse_containers(self.members.selected(), "marathon")
-        self._chapter_run.use_site(self._with_reverted)
+        self._chapter_run.use_site(self.site_with_reverted)
 
-    def _with_reverted(self) -> Site:
+    def site_with_reverted(self) -> Site:
+        """Return the site with the former values of the settings whose lines were deleted."""
         members, allowed = self.members.selected(), self.site.marathon.allowed_flags
         settings = [
             RevertibleFlags(self.site, host, steps.flag_source(self.site.on(host)), left_to_others=allowed)

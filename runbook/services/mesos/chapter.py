@@ -50,9 +50,10 @@ class MesosChapter(Chapter):
 
     def examine_site(self) -> None:
         refuse_containers(self.members.selected(), *self.needs)
-        self._chapter_run.use_site(self._with_reverted)
+        self._chapter_run.use_site(self.site_with_reverted)
 
-    def _with_reverted(self) -> Site:
+    def site_with_reverted(self) -> Site:
+        """Return the site with the former values of the settings whose lines were deleted."""
         members, mesos = self.members.selected(), self.site.mesos
         allowed = (mesos.master if self.program == MASTER else mesos.slave).allowed_flags
         settings = [

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.concurrency import run_concurrently
@@ -18,18 +18,25 @@ from runbook.causes.diagnosis import Diagnosis
 from runbook.errors import RunbookError
 from runbook.findings import NO_ACCESS_ID, Severity
 from runbook.remote.diff import masked_diff
+from runbook.remote.hosts import Hosts
 from runbook.remote.modes import DIFFERING, Status
 from runbook.secrets import mask
 from runbook.services.common.rules.daemon import DockerDaemon, HostDaemon
 from runbook.services.common.rules.log import errors_among, recent_lines
+from runbook.services.docker.chapter import DockerHosts
+from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.definitions import app_id, app_of
 from runbook.services.marathon.questions import answering_client, declared_instances
 from runbook.services.marathon.rules.daemon import MarathonDaemon
+from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.rules.daemons import MasterDaemon, SlaveDaemon
+from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.services.overview.comparison import compared_sections
 from runbook.services.overview.parts import PartStatus
+from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.rules.daemon import ZooKeeperDaemon
+from runbook.site import Site
 
 COMPARED = 5
 """The most hosts of one area that are compared, and the most apps."""
@@ -37,6 +44,13 @@ COMPARED = 5
 _ROUTINE = re.compile(r"^I\d{4} |\bINFO\b|level=(?:info|warn)|: warning: ")
 _DAEMONS: Mapping[Area, type[HostDaemon]] = {
     kind.area: kind for kind in (DockerDaemon, ZooKeeperDaemon, MasterDaemon, SlaveDaemon, MarathonDaemon)
+}
+_CHAPTERS: Mapping[Area, type[DockerHosts | ZooKeeper | MesosMasters | MesosSlaves | MarathonChapter]] = {
+    Area.DOCKER: DockerHosts,
+    Area.ZOOKEEPER: ZooKeeper,
+    Area.MASTERS: MesosMasters,
+    Area.SLAVES: MesosSlaves,
+    Area.MARATHON: MarathonChapter,
 }
 
 
@@ -127,7 +141,10 @@ def _compared(cluster: ClusterReading, suspect: tuple[Area, str]) -> Comparison:
 
 def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
     hosts = cluster.hosts.verifying(cluster.host).only(comparison.subject).despite_read_only().for_daemons()
-    sections = [item for item in compared_sections(cluster.site, hosts, {}) if comparison.part in item.areas]
+    site = _as_applied(hosts, comparison.part)
+    sections = [
+        item for item in compared_sections(site, replace(hosts, site=site), {}) if comparison.part in item.areas
+    ]
     if not sections:
         comparison.not_compared.append("the parameters do not declare its image")
     if comparison.part is Area.MYSQL:
@@ -143,6 +160,16 @@ def _compare_host(cluster: ClusterReading, comparison: Comparison) -> None:
                     comparison.differences.append(difference)
             elif result.status is not Status.OK:
                 comparison.not_compared.append(f"{result.step}: {summary}")
+
+
+def _as_applied(hosts: Hosts, area: Area) -> Site:
+    """Return the site as the area's chapter would apply it, so that a setting which we take back is not foreign."""
+    if area not in _CHAPTERS:
+        return hosts.site
+    try:
+        return _CHAPTERS[area].included(hosts).site_with_reverted()
+    except RunbookError:  # the chapter refuses this host, and its steps tell why
+        return hosts.site
 
 
 def _last_error(cluster: ClusterReading, area: Area, host: str) -> str:

@@ -69,7 +69,7 @@ class ZooKeeper(Chapter):
 
     def examine_site(self) -> None:
         refuse_containers(self._members.selected(), "zookeeper")
-        self._chapter_run.use_site(self._with_reverted)
+        self._chapter_run.use_site(self.site_with_reverted)
         if self.mode is not Mode.VERIFY and install.is_declared(self.site):  # an installation is verified without it
             self.site.check_files(["zookeeper"])
         # In verify mode a different member list is drift. `change_members` runs this chapter between two of its stages.
@@ -79,7 +79,8 @@ class ZooKeeper(Chapter):
             refuse_split(self.site, running)
             refuse_other_port(self.site, running)
 
-    def _with_reverted(self) -> Site:
+    def site_with_reverted(self) -> Site:
+        """Return the site with the former values of the settings whose lines were deleted."""
         members, parameters = self._members.selected(), self.site.zookeeper
         allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
         settings = [RevertibleZooCfg(self.site, host, left_to_others=allowed) for host in members]

@@ -377,6 +377,9 @@ class _Fleet:
 
     run_checked = run
 
+    def run_recorded(self, label: str, script: str, *_: Any, **__: Any) -> NoReturn:
+        self.run(script)
+
 
 def asked(site: Site, call: Callable[[Hosts], Any]) -> str:
     """Return the first script that a call runs on hosts."""

@@ -38,11 +38,11 @@ def test_output_during_a_close_leaves_the_connection_open(server, session, monke
 
     def close_and_feed(descriptor):
         close(descriptor)
-        dialogue._channel.in_stderr_buffer.feed(b"late")
+        dialogue._stream._channel.in_stderr_buffer.feed(b"late")
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "close", close_and_feed)
-        dialogue._channel.close()
+        dialogue._stream._channel.close()
     assert b"".join(read_stream(session, "echo next", "next")) == b"next\n"
     assert server.connections == 1
 

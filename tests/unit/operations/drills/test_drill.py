@@ -134,7 +134,8 @@ def test_fault_is_undone_without_the_lock(
     monkeypatch.setattr(Hosts, "run", lambda hosts, script: {"node3": output})
     with pytest.raises(error):
         operation._cause(scenario, Observer(SITE))
-    assert [(event["step"], event["status"]) for event in journal] == [("undo: freeze Mesos slave", status)]
+    assert [event["event"] for event in journal] == ["sent", "returned", "step"]
+    assert (journal[-1]["step"], journal[-1]["status"]) == ("undo: freeze Mesos slave", status)
 
 
 @pytest.mark.parametrize(
