@@ -81,7 +81,7 @@ def _start_trace(ctx: click.Context, option: click.Parameter, is_given: bool) ->
 
 
 def _trace_option(*, hidden: bool) -> click.Option:
-    text = "Log each SSH execution and request to standard error. Works with every command, like RUNBOOK_TRACE=1."
+    text = "With any command: log each SSH execution and request."
     return click.Option(["--trace"], is_flag=True, expose_value=False, callback=_start_trace, hidden=hidden, help=text)
 
 

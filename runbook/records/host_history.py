@@ -10,7 +10,7 @@ from typing import Any
 from runbook.records.briefing.approvals import approval_of
 from runbook.records.history import UNKNOWN, Attempt, ChapterHistory, History, SectionHistory
 from runbook.records.journal import Entry
-from runbook.remote.executions.execution import OWN_COMMAND, Progress
+from runbook.remote.executions.execution import MAIN, OWN_COMMAND, Execution, ExecutionStage
 from runbook.remote.modes import Status
 from runbook.views.lines import Line
 
@@ -112,6 +112,13 @@ def _run_of(history: History, attempt: Attempt) -> ChangingRun:
     )
 
 
+def _in_one_line(execution: Execution) -> str:
+    """Return the whole command of an operator, or else the main lines."""
+    if execution.step != OWN_COMMAND:
+        return "; ".join(execution.main_lines)
+    return "; ".join(execution.text.rpartition(MAIN)[2].strip().splitlines())
+
+
 def _changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
     """Yield the changes of a section, those that failed midway or have no result, and what ran apart from a step."""
     for step in section.steps:
@@ -125,9 +132,9 @@ def _changes(history: History, section: SectionHistory) -> Iterator[HostChange]:
         hosts = tuple(history.machines_of({"host": host, "step": label}) or [host])
         yield HostChange(section.begun_at[host, label], section.number, hosts, label, UNKNOWN, "")
     for execution in section.executions.unclaimed:
-        is_on_host = execution.host in history.hosts and execution.progress is not Progress.PLANNED
+        is_on_host = execution.host in history.hosts and execution.stage in (ExecutionStage.SENT, ExecutionStage.ENDED)
         if is_on_host and (execution.host, execution.step) not in unfinished:
-            summary = "; ".join(execution.main_lines) if execution.step == OWN_COMMAND else ""
+            summary = _in_one_line(execution)
             yield HostChange(
                 execution.time, section.number, (execution.host,), execution.step, execution.verdict, summary
             )

@@ -65,7 +65,7 @@ def log(line: str) -> None:
 
 
 @dataclass
-class Span:
+class TraceSpan:
     """One exchange with a host. `status` is set when it is known."""
 
     host: str
@@ -83,9 +83,9 @@ class Span:
 
 
 @contextmanager
-def span(host: str, subject: Callable[[], str]) -> Iterator[Span]:
+def span(host: str, subject: Callable[[], str]) -> Iterator[TraceSpan]:
     """Log the exchange inside the `with` block, however it ends. `subject` is called only for a trace."""
-    exchange = Span(host, subject)
+    exchange = TraceSpan(host, subject)
     try:
         yield exchange
     except BaseException as error:

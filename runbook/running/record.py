@@ -15,7 +15,6 @@ from runbook.outcomes import Outcome
 from runbook.records import record
 from runbook.records.process import ProcessIdentity
 from runbook.records.stored_scripts import StoredScripts
-from runbook.remote.executions.execution import PLANNED, SENT
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.running.protocol import Runnable
@@ -84,11 +83,8 @@ class ChapterRecord:
                 print_note(note.marked)
 
     def append(self, event: events.Event) -> None:
-        """Write an event to the journal. Raises RecordError."""
-        if event["event"] in (PLANNED, SENT):
-            self._scripts.append(event, self._recording.journal)
-        else:
-            self._recording.journal.append(event)
+        """Write an event to the journal. Raises RecordError, except for that of a script."""
+        self._scripts.append(event, self._recording.journal)
         self._channel.wake()
 
     def show_progress(self, event: events.Event) -> None:

@@ -23,7 +23,6 @@ from runbook.operations.drills.scenario import DRILLS, ELECTED, ON_A_HOST, TAKEO
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.remote.checks import CheckOutcome, CheckResult, wait_for
-from runbook.remote.executions.recording import NewExecution
 from runbook.remote.gates.limit import part_of_a_change
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
@@ -220,12 +219,7 @@ class FailoverDrill(Operation):
         def undo(host: str) -> StepResult:
             return self._fault(scenario, host).undo(hosts, host, hosts.record)
 
-        results = []
-        for result in run_concurrently(undo, scenario.victims):
-            for execution in result.executions:
-                assert isinstance(execution, NewExecution)
-                execution.record_afterwards()
-            results.append(result.record())
+        results = [result.record() for result in run_concurrently(undo, scenario.victims)]
         if failed := [f"{result.host}: {result.step}: {result.summary}" for result in results if result.status in BAD]:
             hint = f"wait: the host ends the fault by itself, {scenario.limit + WATCHDOG} s after it began"
             raise ApplyFailed("\n".join(failed), hint)

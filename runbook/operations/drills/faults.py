@@ -14,12 +14,10 @@ from runbook.errors import StepFailed
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.daemons import main_pid
 from runbook.remote.engine.step import Step
-from runbook.remote.executions import script_text
-from runbook.remote.executions.recording import NewExecution
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Status
 from runbook.remote.results import StepResult
-from runbook.remote.ssh.shell import MAIN, question, quote
+from runbook.remote.ssh.shell import MAIN, quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import PROGRAMS, own_processes, refuse_containers
@@ -91,14 +89,12 @@ class InjectedFault:
         """
         step, began = self.ended(record), time.monotonic()
         script = _UNDO.format(absent=step.probe_script, end=step.command)
-        output = hosts.only(host).run(script)[host]
-        execution = NewExecution(host, step.label, script_text.shown(question(script)))
-        execution.take(output.status, output.printed)
+        output = hosts.only(host).run_recorded(step.label, script)[host]
         if output.ok:
             status, summary = (Status.CHANGED, "run") if output.stdout.strip() else (Status.OK, "")
         else:
             status, summary = Status.UNREACHABLE if output.error else Status.FAILED, mask(output.failure())
-        return StepResult(host, step.label, status, summary, "", time.monotonic() - began, executions=(execution,))
+        return StepResult(host, step.label, status, summary, "", time.monotonic() - began)
 
 
 def _token(record: str) -> str:

@@ -190,7 +190,7 @@ class HostRun:
             self.undo.read(self.session, host_facts(self.session, self.mode), self.record)
 
     def run_script(self, script: str, label: str = "end of a change") -> None:
-        """Run the deferred end of a recorded change. Raises StepFailed, RecordError, and the errors of a connection."""
+        """Run the deferred end of a recorded change. Raises StepFailed, and the errors of a connection."""
         execution = recording.sending(self.host, label, script)
         piece = Piece("0", script, subject=label)
         (frame,) = self.session.execute([piece], self._deadline, exclusive=True).frames.values()
@@ -407,6 +407,10 @@ class HostRun:
             transcript = self._execute(pieces, exclusive=True)
         except (ShellBroken, ConnectionLost, DeadlinePassed) as broken:
             _end_all(sent, broken.transcript)
+            raise
+        except RunbookError as error:  # of the login, or of the host's lock
+            for _, execution in sent:
+                execution.end_unrun(error.message)
             raise
         _end_all(sent, transcript)
         return transcript
@@ -628,7 +632,7 @@ class HostRun:
 
 
 def _end_all(sent: Sequence[tuple[Piece, recording.NewExecution]], transcript: Transcript) -> None:
-    """Record what became of the pieces of one execution, as far as its transcript tells. Raises RecordError."""
+    """Record what became of the pieces of one execution, as far as its transcript tells."""
     for piece, execution in sent:
         if frame := transcript.frames.get(piece.key):
             execution.end(frame.status, frame.printed)

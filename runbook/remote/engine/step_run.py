@@ -117,14 +117,14 @@ class StepRun:
         return [*pieces, Piece(make, script, must_succeed=True, subject=f"change {self.step.label}")]
 
     def sending(self, host: str, pieces: Iterable[Piece]) -> list[tuple[Piece, recording.NewExecution]]:
-        """Record those of the pieces that make its change, before they are sent. Raises RecordError."""
+        """Record those of the pieces that make its change, before they are sent."""
         own = [piece for piece in pieces if piece.key in self.keys]
         sent = [(piece, recording.sending(host, self.step.label, piece.text)) for piece in own]
         self.executions += [execution for _, execution in sent]
         return sent
 
     def _foresee_script(self, host: str, change: Change) -> None:
-        """Record the script that an apply would send, if it can be made already. Raises RecordError."""
+        """Record the script that an apply would send, if it can be made already."""
         try:
             script = self.step.script(change)
         except Exception:  # noqa: BLE001 (a user's step need not expect this call in a plan)

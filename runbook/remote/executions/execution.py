@@ -40,12 +40,12 @@ class Language(StrEnum):
     SQL = "SQL statement"
 
 
-class Progress(StrEnum):
+class ExecutionStage(StrEnum):
     """How far an execution is known to have come."""
 
     PLANNED = "would run"
     SENT = "sent, status unknown"
-    NOT_RUN = "sent, but not run"
+    NOT_RUN = "not run"
     ENDED = "ended"
 
 
@@ -63,7 +63,7 @@ class Execution:
     step: str
     text: str
     language: Language = Language.SCRIPT
-    progress: Progress = Progress.SENT
+    stage: ExecutionStage = ExecutionStage.SENT
     status: int | None = None
     output: str = ""
     key: str = field(default="", kw_only=True)
@@ -83,8 +83,8 @@ class Execution:
     @property
     def verdict(self) -> str:
         """How it has ended, in a few words."""
-        if self.progress is not Progress.ENDED:
-            return self.progress.value
+        if self.stage is not ExecutionStage.ENDED:
+            return self.stage.value
         if self.language is Language.SQL:
             return f"error {self.status}" if self.status else "no error"
         return f"HTTP {self.status}" if self.language is Language.REQUEST else f"exit status {self.status}"
@@ -122,17 +122,17 @@ class ExecutionLog:
         if event["event"] != RETURNED:
             execution = Execution(event["host"], event["step"], event["text"], key=event["script"])
             execution.language, execution.time = Language(event["language"]), event.get("time", "")
-            execution.progress = Progress.PLANNED if event["event"] == PLANNED else Progress.SENT
+            execution.stage = ExecutionStage.PLANNED if event["event"] == PLANNED else ExecutionStage.SENT
             self.all.append(execution)
             of_step.append(execution)
             return
         for execution in reversed(of_step):
-            if execution.progress is Progress.SENT and execution.key == event["script"]:
+            if execution.stage is ExecutionStage.SENT and execution.key == event["script"]:
                 execution.status, execution.output = event["status"], event["output"]
                 if event["status"] is not None:
-                    execution.progress = Progress.ENDED
+                    execution.stage = ExecutionStage.ENDED
                 elif not event.get("ran", True):
-                    execution.progress = Progress.NOT_RUN
+                    execution.stage = ExecutionStage.NOT_RUN
                 return
 
     def claim(self, host: str, step: str) -> tuple[Execution, ...]:

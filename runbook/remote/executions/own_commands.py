@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import inspect
+import sys
+import threading
 import traceback
 from collections.abc import Collection, Iterable, Mapping
-from types import CodeType
+from types import CodeType, FrameType
 from typing import TYPE_CHECKING
 
 from runbook._util.wording import first
@@ -26,16 +27,26 @@ NAMED = 100
 def is_called_by_operator(through: Collection[CodeType]) -> bool:
     """Return whether the caller was reached from a cell or a program, with no code of this package but `through`.
 
-    The package calls the sections of all chapters and their checks, so the readings of those do not count.
+    The package calls the sections of all chapters and their checks, so the readings of those do not count. A thread
+    that has no such code works for whatever the main thread runs.
     """
-    here = inspect.currentframe()
-    for frame, _ in traceback.walk_stack(here.f_back if here else None):
+    if _has_package_code(sys._getframe(1), through):
+        return False
+    main = threading.main_thread()
+    if threading.current_thread() is main:
+        return True
+    frame = sys._current_frames().get(main.ident or 0)
+    return frame is None or not _has_package_code(frame, through)
+
+
+def _has_package_code(innermost: FrameType, through: Collection[CodeType]) -> bool:
+    for frame, _ in traceback.walk_stack(innermost):
         module = frame.f_globals.get("__name__", "")
         if module == "__main__" and frame.f_code.co_name == "<module>":  # below a cell, there is only the kernel
             break
         if module.startswith("runbook.") and frame.f_code not in through:
-            return False
-    return True
+            return True
+    return False
 
 
 def hosts_named(site: Site, names: str | Iterable[str]) -> list[str]:

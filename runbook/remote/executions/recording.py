@@ -1,6 +1,7 @@
 """Record an execution before it is sent, and again when it has ended. So a killed run leaves its script on record.
 
 The engine, `Hosts.run_recorded`, the streams that write and the HTTP client do that, so a step needs no code for it.
+Nothing here raises RecordError, because a change that has begun must reach its end (`records/stored_scripts.py`).
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import Any, Self
 
 from runbook.events import emit
 from runbook.remote.executions import script_text
-from runbook.remote.executions.execution import PLANNED, RETURNED, SENT, Execution, Language, Progress
+from runbook.remote.executions.execution import PLANNED, RETURNED, SENT, Execution, ExecutionStage, Language
 from runbook.secrets import mask, mask_data
 
 
@@ -22,29 +23,20 @@ class NewExecution(Execution):
     """An execution of this process."""
 
     def end(self, status: int | None, output: str = "") -> None:
-        """Record the status and the output. Without a status, the result stays unknown. Raises RecordError."""
-        self.take(status, output)
-        self._emit(RETURNED, status=status, output=self.output)
-
-    def take(self, status: int | None, output: str) -> None:
-        """Keep the status and the output, and record nothing."""
+        """Record the status and the output. Without a status, the result stays unknown."""
         self.status, self.output = status, script_text.shown_output(output)
         if status is not None:
-            self.progress = Progress.ENDED
+            self.stage = ExecutionStage.ENDED
+        self._emit(RETURNED, status=status, output=self.output)
 
-    def record_afterwards(self) -> None:
-        """Record what had to run even if the journal could not be written. Raises RecordError."""
-        self.record()
-        self._emit(RETURNED, status=self.status, output=self.output)
-
-    def end_unrun(self) -> None:
-        """Record that a script was not reached, because an earlier one has failed. Raises RecordError."""
-        self.progress = Progress.NOT_RUN
-        self._emit(RETURNED, status=None, output="", ran=False)
+    def end_unrun(self, reason: str = "") -> None:
+        """Record that it is known not to have run: an earlier script has failed, or there was no connection."""
+        self.stage, self.output = ExecutionStage.NOT_RUN, script_text.shown_output(reason)
+        self._emit(RETURNED, status=None, output=self.output, ran=False)
 
     def record(self) -> Self:
-        """Record its text, and return it. Raises RecordError; it must not be sent then."""
-        kind = PLANNED if self.progress is Progress.PLANNED else SENT
+        """Record its text, and return it."""
+        kind = PLANNED if self.stage is ExecutionStage.PLANNED else SENT
         self._emit(kind, text=self.text, language=self.language.value)
         return self
 
@@ -53,12 +45,12 @@ class NewExecution(Execution):
 
 
 def planning(host: str, step: str, script: str) -> NewExecution:
-    """Record the script that an apply would send. Raises RecordError."""
-    return NewExecution(host, step, script_text.shown(script), progress=Progress.PLANNED).record()
+    """Record the script that an apply would send."""
+    return NewExecution(host, step, script_text.shown(script), stage=ExecutionStage.PLANNED).record()
 
 
 def sending(host: str, step: str, script: str) -> NewExecution:
-    """Record a script that is about to be sent. The caller ends it. Raises RecordError."""
+    """Record a script that is about to be sent. The caller ends it."""
     return NewExecution(host, step, script_text.shown(script)).record()
 
 
@@ -87,16 +79,31 @@ _collecting: ContextVar[StepRequests | None] = ContextVar("collecting", default=
 
 
 def requesting(service: str, line: str, body: Any = None, *, has_data: bool = False) -> NewExecution:
-    """Record a request that is about to be sent, without its headers. The caller ends it. Raises RecordError.
+    """Record a request that is about to be sent, without its headers. The caller ends it.
 
     `line` has its method and URL. `body` is what it sends as JSON. Any other data is a payload, and is left out.
     """
     lines = [mask(line)]
     if body is not None:
-        lines.append(json.dumps(mask_data(body), ensure_ascii=False, indent=1))
+        lines.append(json.dumps(_without_texts(mask_data(body)), ensure_ascii=False, indent=1))
     if has_data:
         lines.append(script_text.CONTENT)
     step = _collecting.get() or StepRequests(service, "")
     execution = NewExecution(step.service, step.label, "\n".join(lines), Language.REQUEST).record()
     step.executions.append(execution)
     return execution
+
+
+_NAMING = frozenset({"id", "ids", "hostname", "ip", "image", "name", "role", "type", "version"})
+"""The fields of Marathon's and Mesos' requests that name what is changed."""
+
+
+def _without_texts(data: Any, key: str = "") -> Any:
+    """Return JSON data with its names and numbers only. A command or a URI of an app may hold any secret."""
+    if isinstance(data, dict):
+        return {name: _without_texts(value, name) for name, value in data.items()}
+    if isinstance(data, list | tuple):
+        return [_without_texts(item, key) for item in data]
+    if isinstance(data, str) and key not in _NAMING:
+        return script_text.CONTENT
+    return data

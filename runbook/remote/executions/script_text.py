@@ -17,11 +17,10 @@ KEPT = 2000
 """Characters that are kept of the beginning of a long output, and of its end."""
 
 # The delimiter may be quoted a second time, if the script passes a part of itself to another shell.
-_HERE_DOCUMENT = re.compile(
-    r"""(?P<start> (?<!<) <<-? [ \t]* ['"\\]* (?P<word>[A-Za-z_][\w.-]*) (?![\w.-]*\)\)) .*\n )  # no shift of bits
-    (?: (?:.*\n)*? (?P<end>\t*(?P=word)['"]*$) | [\s\S]* )""",
-    re.MULTILINE | re.VERBOSE,
-)
+_START = r"""(?<!<)<<-?[ \t]*['"\\]*(?P<word>[A-Za-z_][\w.-]*)(?![\w.-]).*\n"""
+_HERE_DOCUMENT = re.compile(rf"""(?m)(?P<start>{_START})(?:.*\n)*?(?P<end>\t*(?P=word)['"]*$)""")
+# Without a delimiter, `<<` inside quotes or `$((` begins no document.
+_UNENDED = re.compile(rf"""(?m)^(?P<start>(?>[^'"(\n]|'[^'\n]*'|"[^"\n]*"|\((?!\())*?{_START})(?!{CONTENT})[\s\S]*""")
 _WORD = r"""(?>'[^']*'|"(?:[^"\\]|\\.)*"|\$\([^)]*\)|\\.|[^\s;&|])+"""
 _HERE_STRING = re.compile(rf"(<<<[ \t]*){_WORD}")
 _EXPORT = re.compile(rf"\bexport(?:[ \t]+{_WORD})+")
@@ -34,7 +33,10 @@ _SHA256 = re.compile(r"(?<![0-9a-f])(?<!sha256:)(?<!docker kill )(?<!docker rm )
 
 def shown(script: str) -> str:
     """Return a script without here-documents, Base64 that it decodes, hashes, exported values and secrets."""
-    text = _HERE_DOCUMENT.sub(rf"\g<start>{CONTENT}\n\g<end>", script) if "<<" in script else script
+    text = script
+    if "<<" in text:
+        text = _HERE_DOCUMENT.sub(rf"\g<start>{CONTENT}\n\g<end>", text)
+        text = _UNENDED.sub(rf"\g<start>{CONTENT}\n", text)
     if "base64" in text:
         text = _DECODED.sub(CONTENT, text)
     return redact(_masked(_SHA256.sub(HASH, redact(text))))

@@ -10,7 +10,7 @@ from markupsafe import Markup, escape
 
 from runbook._util.stdio import VISIBLE
 from runbook._util.wording import first, plural
-from runbook.remote.executions.execution import Execution, Language, Progress
+from runbook.remote.executions.execution import Execution, ExecutionStage, Language
 from runbook.views.marks import LITERAL
 
 HOSTS = 12
@@ -49,7 +49,7 @@ class SharedScript:
             names = first(sorted(set(hosts)), HOSTS)
             if output:
                 yield f"output on {names} ({verdict}):", output
-            elif self.execution.language is Language.SCRIPT and verdict not in tuple(Progress):
+            elif self.execution.language is Language.SCRIPT and verdict not in tuple(ExecutionStage):
                 yield f"no output on {names} ({verdict})", ""
 
 
@@ -96,7 +96,7 @@ def for_notebook(executions: Sequence[Execution]) -> Markup:
     if not scripts:
         return Markup()
     counts = Counter(script.execution.language for script in scripts)
-    heading = "What would run" if executions[0].progress is Progress.PLANNED else "What ran"
+    heading = "What would run" if executions[0].stage is ExecutionStage.PLANNED else "What ran"
     return Markup(
         '<div class="runbook-ran {}"><details{}><summary>{}: {}</summary>'
         '<div style="margin-left:1em">{}</div></details></div>'

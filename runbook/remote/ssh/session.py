@@ -86,6 +86,11 @@ class ShellBroken(_Interrupted, StepFailed):
     """The shell of the host did not run a script as a POSIX shell must."""
 
 
+def may_have_run(error: RunbookError) -> bool:
+    """Return whether a script may have begun before an error of `execute`. Others are of the login or the lock."""
+    return isinstance(error, _Interrupted)
+
+
 class SshSession:
     """The connection to one host. Calls from several threads wait for each other."""
 

@@ -236,7 +236,7 @@ class _Stream:
         self._active = time.monotonic()
         self._is_started = self._is_past_output = False
         self.has_begun = self.has_ended = False
-        self._span: trace.Span | None = trace.Span(session.name, lambda: label)
+        self._span: trace.TraceSpan | None = trace.TraceSpan(session.name, lambda: label)
         self._execution: recording.NewExecution | None = None
         self._status: int | None = None
 
@@ -247,7 +247,7 @@ class _Stream:
         self.close(error)
 
     def record(self, script: str) -> None:
-        """Record the script of a change, and its status when the stream is closed. Raises RecordError."""
+        """Record the script of a change, and its status when the stream is closed."""
         self._execution = recording.sending(self._session.name, self._label, script)
 
     def close(self, error: BaseException | None = None) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from typing import NamedTuple
 
 from runbook._util.concurrency import poll
 from runbook.errors import NotReady, StepFailed
@@ -62,6 +62,8 @@ _VALUES = re.compile(r" near .*|(?<=Duplicate entry) .*|(?<= value)[: ].*")
 
 _RECORDED = re.compile(r"(?m)^(?:RENAME TABLE|DROP|TRUNCATE|(?:CREATE|ALTER) DATABASE|SET GLOBAL) [^'\"\n]*;$")
 """The statements that remove or replace data. They consist of names, whereas others may quote rows or passwords."""
+_PROGRAM = re.compile(r"(?ms)^DELIMITER (\S+)$.*?^\1\nDELIMITER ;$")
+"""The definition of a stored program, whose statements do not run now (`ItemState.script`)."""
 
 
 class SqlFailed(StepFailed):
@@ -71,6 +73,25 @@ class SqlFailed(StepFailed):
         self.number = number
         self.reason = f"{_VALUES.sub('', text)} (error {number})"
         super().__init__(f"{place}: {self.reason}", "check MySQL's log and its open transactions, then run this again")
+
+
+class _SentStep(NamedTuple):
+    position: int
+    execution: NewExecution
+    is_one_statement: bool
+
+
+def _end_all(sent: Iterable[_SentStep], done: int, error: SqlFailed | None) -> None:
+    """Record the results of a request whose first `done` steps have succeeded. `error` is that of the next."""
+    for position, execution, is_one_statement in sent:
+        if error is None or position < done:
+            execution.end(0)
+        elif error.number in LOST:  # the answers of further steps may have got lost
+            execution.end(None, error.reason)
+        elif position > done:
+            execution.end_unrun()
+        else:
+            execution.end(error.number if is_one_statement else None, error.reason)
 
 
 def console_script(server: ContainedServer, marker: str, *, whole_requests: bool) -> str:
@@ -102,17 +123,12 @@ class SqlConsole:
         self._dialogue: Dialogue | None = None
         self._pending = bytearray()
         self._is_lost = False
-        self._executions: list[NewExecution] = []
 
     def __enter__(self) -> SqlConsole:
         return self
 
     def __exit__(self, *error: object) -> None:
         self.close()
-        # Only now: a full disk must not keep a restore from putting its tables back, nor prolong its locks.
-        executions, self._executions = self._executions, []
-        for execution in executions:
-            execution.record_afterwards()
 
     def close(self) -> None:
         """End the session, with its transaction and its locks."""
@@ -128,8 +144,13 @@ class SqlConsole:
 
     def rows(self, statements: str) -> list[list[str]]:
         """Execute statements, each with its semicolon, and return their rows. NULL is returned as `NULL`."""
-        with self._recording(statements):
+        sent = self._record([statements])
+        try:
             lines = decoded(b"".join(self.output([encoded(statements)]))).split("\n")[:-1]
+        except SqlFailed as error:
+            _end_all(sent, 0, error)
+            raise
+        _end_all(sent, 1, None)
         return [[_unescaped(value) for value in line.split("\t")] for line in lines]
 
     def attempt(self, statements: str) -> str:
@@ -142,30 +163,25 @@ class SqlConsole:
 
     def until_failure(self, steps: Sequence[str]) -> tuple[int, SqlFailed | None]:
         """Execute steps that return no rows in one request. Return how many succeeded, and the error of the next."""
-        printed, statements = bytearray(), "".join(f"{step}\nSELECT 1;\n" for step in steps)
+        printed, sent = bytearray(), self._record(steps)
+        done, failure = len(steps), None
         try:
-            with self._recording(statements):
-                for chunk in self.output([encoded(statements)]):
-                    printed += chunk
+            for chunk in self.output([encoded("".join(f"{step}\nSELECT 1;\n" for step in steps))]):
+                printed += chunk
         except SqlFailed as error:
-            return min(printed.count(b"1"), len(steps) - 1), error
-        return len(steps), None
+            done, failure = min(printed.count(b"1"), len(steps) - 1), error
+        _end_all(sent, done, failure)
+        return done, failure
 
-    @contextmanager
-    def _recording(self, statements: str) -> Iterator[None]:
-        """Keep the statements of a request that `_RECORDED` matches, and its result, for the record."""
-        lines = _RECORDED.findall(statements.partition("\nDELIMITER ")[0])  # what follows is the body of a program
-        if not lines:
-            yield
-            return
-        execution = NewExecution(self.server.session.name, "MySQL", mask("\n".join(lines)), Language.SQL)
-        self._executions.append(execution)
-        try:
-            yield
-        except SqlFailed as error:
-            execution.take(None if error.number in LOST else error.number, error.reason)
-            raise
-        execution.take(0, "")
+    def _record(self, steps: Sequence[str]) -> list[_SentStep]:
+        """Record the statements of each step that `_RECORDED` matches. A scratch server has no data to change."""
+        sent = []
+        for position, step in enumerate(steps):
+            lines = _RECORDED.findall(_PROGRAM.sub("", step))
+            if lines and not self.server.is_scratch:
+                execution = NewExecution(self.server.session.name, "MySQL", mask("\n".join(lines)), Language.SQL)
+                sent.append(_SentStep(position, execution.record(), is_one_statement=step.strip() == lines[0]))
+        return sent
 
     def output(self, statements: Iterable[bytes]) -> Iterator[bytes]:
         """Execute statements, and yield what the client prints: a line for each row, with tabs between its values."""

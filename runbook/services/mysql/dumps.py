@@ -8,7 +8,7 @@ Sources: the references of mysqldump and mysql (MySQL 5.7 and 8.4, MariaDB 10.11
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from runbook._util.wording import plural
 from runbook.errors import HostUnreachable, NotReady
@@ -42,6 +42,7 @@ class ContainedServer:
     container: str
     port: int
     account: Account
+    is_scratch: bool = field(default=False, kw_only=True)
 
     @classmethod
     def of(cls, hosts: Hosts) -> ContainedServer:

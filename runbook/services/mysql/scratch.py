@@ -60,7 +60,7 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
     """
     host, password = data_host(hosts.site).name, Secret(secrets.token_hex(16))
     session = hosts.session(host)
-    server = ContainedServer(session, NAME, _PORT, Account("root", password))
+    server = ContainedServer(session, NAME, _PORT, Account("root", password), is_scratch=True)
     with serving(session, serve_script(hosts.site, password), f"run {NAME}"):
         if problem := poll(
             partial(_problem, server, hosts, host), until=lambda text: not text, seconds=START_TIMEOUT, interval=1

@@ -89,7 +89,7 @@ def test_one_call_tells_the_history_of_a_host(commit: str) -> None:
         (commit, False),
         (commit, True),
     ]
-    assert [(change["step"], change["status"], change["summary"]) for change in second["changes"]] == [
+    assert sorted((change["step"], change["status"], change["summary"]) for change in second["changes"]) == [
         ("own command", "exit status 0", "rm /tmp/x"),
         ("package mesos", "started, result unknown", ""),
     ]

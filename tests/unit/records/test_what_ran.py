@@ -8,6 +8,7 @@ import json
 import os
 import re
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,11 +19,10 @@ from click.testing import CliRunner
 from runbook import Chapter, cli, section
 from runbook._util.hashing import sha256
 from runbook.errors import ApplyFailed, ParameterError, RecordError
-from runbook.events import subscribe
 from runbook.records import journal, record
 from runbook.records.verification import verify
 from runbook.remote.engine.change import Change
-from runbook.remote.executions.execution import Progress
+from runbook.remote.executions.execution import ExecutionStage
 from runbook.remote.ssh.streams import write_stream
 from runbook.services.common.http.client import Endpoint
 from runbook.steps import Command, File, Lines
@@ -120,28 +120,42 @@ def test_a_script_after_a_failed_one_is_not_said_to_have_run(opened, fleet) -> N
     steps = [File(str(fleet["node1"].home / name), "", **OWNER) for name in ("a", "missing/b", "c")]
     with pytest.raises(ApplyFailed):
         chapter.work(lambda: chapter.hosts().only("node1").apply(steps))
-    assert [item.verdict for item in executions(chapter)] == ["exit status 0", "exit status 1", "sent, but not run"]
+    assert [item.verdict for item in executions(chapter)] == ["exit status 0", "exit status 1", "not run"]
 
 
 def test_a_script_that_is_cut_off_keeps_its_output_and_has_no_status(opened, fleet) -> None:
     chapter = opened()
     with pytest.raises(ApplyFailed), deadline_at("begin change-0"):
         chapter.work(lambda: chapter.hosts().only("node1").apply([touch("mark", "exec sleep 5")]))
-    assert [(item.progress, item.status) for item in executions(chapter)] == [(Progress.SENT, None)]
+    assert [(item.stage, item.status) for item in executions(chapter)] == [(ExecutionStage.SENT, None)]
 
 
-def test_nothing_is_sent_unless_its_script_is_on_record(opened, fleet) -> None:
-    def full(event) -> None:
-        if event["event"] == "sent":
-            raise RecordError("the disk is full")
+def test_a_full_disk_ends_no_change_midway_and_lets_none_begin(opened, fleet, monkeypatch) -> None:
+    def full(*_) -> None:
+        raise RecordError("the disk is full")
 
-    chapter, unsubscribe = opened(), subscribe(full)
-    try:
-        with pytest.raises(RecordError):
-            chapter.steps(touch("mark"))
-    finally:
-        unsubscribe()
+    chapter = opened()
+    hosts = chapter.hosts().only("node1")
+    with monkeypatch.context() as patch:
+        patch.setattr(journal.Journal, "append", full)
+        for name in ("deleted", "created"):
+            assert hosts.run_recorded("replace", f"touch ~/{name}")["node1"].ok
+        for begin in (lambda: hosts.apply([touch("mark")]), lambda: chapter.run_command("touch ~/mark")):
+            with pytest.raises(RecordError):
+                begin()
     assert not list(fleet.directory.glob("node*/mark"))
+    chapter.finish()
+    assert [(item.text, item.status) for item in executions(chapter)] == [
+        ("touch ~/deleted", 0),
+        ("touch ~/created", 0),
+    ]
+
+
+def test_a_script_for_a_host_that_does_not_answer_is_not_said_to_be_sent(opened, fleet) -> None:
+    fleet["node2"].stop()
+    chapter = opened()
+    assert list(chapter.run_command("true").frame["status"]) == ["0", "no answer"]
+    assert [item.verdict for item in executions(chapter)] == ["exit status 0", "not run"]
 
 
 @dataclass(frozen=True)
@@ -209,7 +223,7 @@ def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
         chapter = opened(mode)
         hosts = chapter.hosts().only("node1")
         shown.append(chapter.work(lambda hosts=hosts: hosts.apply(steps)))
-        shown.append(post(chapter, {"env": {"DB": "undeclared-in-an-app"}, "cmd": f"run {DECLARED}"}))
+        shown.append(post(chapter, {"env": {"DB": "undeclared-in-an-app"}, "args": ["-a", "undeclared-in-args"]}))
         shown.append(chapter.run_command(f"echo {DECLARED}; echo password=undeclared-in-a-command"))
         write_stream(hosts.session("node1"), "cat", [b"undeclared-in-a-row"], "load rows")
         shown.append(chapter.finish())
@@ -254,6 +268,8 @@ def test_run_is_recorded_from_a_cell_but_not_from_a_section(opened) -> None:
     chapter = opened("verify")
     hosts = chapter.hosts().only("node1")
     chapter.work(lambda: hosts.run("echo in a section"))
+    with ThreadPoolExecutor() as pool:
+        chapter.work(lambda: pool.submit(hosts.run, "echo in a thread of a section").result())
     assert hosts.run("echo in a cell")["node1"].stdout == "in a cell\n"
     hosts.run_checked("echo checked")
     with chapter.section("1.2", "By hand"):

@@ -14,4 +14,4 @@ def test_interrupted_wait_for_the_lock_closes_the_channel(monkeypatch: pytest.Mo
     monkeypatch.setattr(streams, "_Stream", lambda *_: stream)
     with pytest.raises(KeyboardInterrupt):
         streams.Dialogue(Mock(), "cat", "label", silence=60, exclusive=True)
-    stream.start.return_value.close.assert_called_once_with()
+    stream.close.assert_called_once()

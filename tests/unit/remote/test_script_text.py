@@ -48,9 +48,10 @@ def test_a_here_document_inside_quotes_is_left_out() -> None:
     [
         yum.install_exactly("mesos", "0.28.0-2"),
         f"docker pull web@sha256:{'a' * 64}",
-        "echo $((1 << 20))\necho $((1<<bits))\nsync\n",
+        "echo $((1 << 20))\necho $((1<<bits+1))\nsync\n",
+        "grep -c '<<EOF' /etc/x\nsystemctl stop x\n",
     ],
-    ids=["yum", "digest", "shift"],
+    ids=["yum", "digest", "shift", "quoted"],
 )
 def test_everything_else_stays_as_it_was_sent(script: str) -> None:
     assert shown(script) == script

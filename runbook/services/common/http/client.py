@@ -60,6 +60,7 @@ SUCCESS = range(200, 300)
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 _MAX_HOPS = 5
 _EXCERPT = 300  # characters of an answer in a message
+_NOT_CONNECTED = (urllib3.exceptions.NewConnectionError, urllib3.exceptions.ConnectTimeoutError)
 _READING = ("GET", "HEAD", "OPTIONS")
 _CHUNK = 1 << 20  # bytes per read
 _KEPT = 10  # idle connections per host and port
@@ -294,7 +295,12 @@ class Endpoint(HttpClient):
         try:
             request = _prepared(method, url, auth, **content)
             execution = self._record(request, content.get("json"))
-            response = self._send(request, silence)
+            try:
+                response = self._send(request, silence)
+            except _NOT_CONNECTED:
+                if execution is not None:
+                    execution.end_unrun("no connection")
+                raise
             self._responses.add(response)
             try:
                 if execution is not None:
@@ -310,7 +316,7 @@ class Endpoint(HttpClient):
             raise type(error)(f"{self._service(url)}: {error.message}", error.hint) from error
 
     def _record(self, request: requests.PreparedRequest, body: Any) -> recording.NewExecution | None:
-        """Record a request that may change something, before it is sent. Raises RecordError."""
+        """Record a request that may change something, before it is sent."""
         if request.method in _READING:
             return None
         has_data = body is None and request.body is not None

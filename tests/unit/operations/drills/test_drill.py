@@ -131,7 +131,7 @@ def test_fault_is_undone_without_the_lock(
     operation = drill()
     scenario = operation._scenario()
     monkeypatch.setattr(Hosts, "apply", refuse)
-    monkeypatch.setattr(Hosts, "run", lambda hosts, script: {"node3": output})
+    monkeypatch.setattr(Hosts, "run", lambda hosts, script, deadline: {"node3": output})
     with pytest.raises(error):
         operation._cause(scenario, Observer(SITE))
     assert [event["event"] for event in journal] == ["sent", "returned", "step"]

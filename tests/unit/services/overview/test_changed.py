@@ -1,5 +1,7 @@
 """The parts that are not well are compared with their parameters, by the steps of the chapters."""
 
+import json
+from dataclasses import asdict
 from pathlib import Path
 
 import pytest
@@ -8,6 +10,8 @@ from runbook.causes import Area
 from runbook.causes.diagnosis import Diagnosis
 from runbook.facts import Unknown
 from runbook.findings import Finding, Severity
+from runbook.remote.engine import host_note
+from runbook.remote.engine.life_cycle import FormerSetting, HostUndo
 from runbook.services.overview import changed
 from runbook.services.overview.changed import Comparison, StepDifference, compare_unwell
 from runbook.services.overview.changed_text import comparison_lines
@@ -49,6 +53,21 @@ def test_without_a_cause_all_members_are_compared_and_the_ill_one_comes_first():
     assert difference.step.endswith("/myid")
     assert "+2" in difference.diff
     assert comparisons["node1"] == Comparison(Area.ZOOKEEPER, "node1")
+
+
+def test_a_setting_that_an_apply_would_revert_is_compared_with_its_former_value(monkeypatch):
+    site = Site.parse(f"name: x\nrevert_removed_settings: true\nhosts:\n{HOSTS}", Path("x.yml"))
+    note = HostUndo(replaced={"service zookeeper": {"maxClientCnxns": FormerSetting("60", ("200",), "earlier")}})
+    host = member(2).write(f"{site.zookeeper.conf_dir}/zoo.cfg", "maxClientCnxns=200\n")
+    host.write(host_note.fact().path, json.dumps({"format": 1, **asdict(note)}))
+    monkeypatch.setattr(
+        changed,
+        "compared_sections",
+        lambda *given: [item for item in compared_sections(*given) if item.number == "2.2.2"],
+    )
+    with ModelCluster(site, {"node1": member(1), "node2": host, "node3": member(3)}) as cluster:
+        second, *_ = compare_unwell(cluster, [UNWELL], Diagnosis())
+    assert "+maxClientCnxns=60" in "".join(difference.diff for difference in second.differences)
 
 
 def test_a_root_cause_narrows_the_comparison():
