@@ -63,6 +63,8 @@ def _age(seconds: float) -> str:
 
 
 def _minutes(seconds: float) -> str:
+    if seconds < 60:
+        return "< 1 min"
     return duration(60 * (seconds // 60)).removesuffix(" 0 s")
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
 
+from runbook._util.wording import first
 from runbook.errors import HostUnreachable, RunbookError
 from runbook.facts.cache import cache
 from runbook.facts.fact import AnyFact, Fetched, Unknown
@@ -39,7 +40,9 @@ def script_of(batch: FactBatch) -> str:
 
 
 def _piece(key: str, batch: FactBatch) -> Piece:
-    return Piece(key, script_of(batch), short=True, subject=f"read {batch.kind.__name__}")
+    paths = [argument for argument in batch.arguments if argument.startswith("/")]
+    subject = f"read {batch.kind.__name__} {first(paths, 2)}".rstrip()
+    return Piece(key, script_of(batch), short=True, subject=subject)
 
 
 def fetch(

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import paramiko
 
-from runbook._util.wording import first, plural
+from runbook._util.wording import plural
 from runbook.errors import (
     BecomeFailed,
     HostTimeout,
@@ -459,7 +459,7 @@ class SshSession:
 
 def _subject(pieces: Iterable[Piece]) -> str:
     """Return what an execution is for. Its scripts are not quoted, because they may hold secrets."""
-    return first(list(dict.fromkeys(piece.subject for piece in pieces if piece.subject)), 12) or "run a script"
+    return "; ".join(dict.fromkeys(piece.subject for piece in pieces if piece.subject)) or "run a script"
 
 
 def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:

@@ -46,7 +46,7 @@ def test_each_execution_has_its_host_subject_and_status(fleet: Fleet, monkeypatc
     printed = capsys.readouterr().err
     lines = without_times(printed)
     assert lines[:3] == [
-        "node1: read FileText: exit status 0",
+        f"node1: read FileText {fleet['node1'].home}/file: exit status 0",
         "node1: run a script: exit status 3",
         "node1: save the file: exit status 0",
     ]
