@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from runbook.errors import RecordError
-from runbook.events import Note
+from runbook.events import Note, NoteLevel
 from runbook.records import closing, notification, record
 from runbook.records.history import History
 from runbook.remote.modes import Mode
@@ -74,7 +74,8 @@ class Recording:
 
         def show_note(text: str) -> None:
             note = Note.of(text)
-            if note.at_once or not is_briefed:
+            is_noise = bool(chapter) and note.level is NoteLevel.DETAIL  # a cell would show it in red
+            if note.at_once or not (is_briefed or is_noise):
                 show(note.marked)
 
         def note(text: str) -> None:
