@@ -139,7 +139,8 @@ def test_from_check_to_adopt(lab: Lab, ask: Ask, own: Site, ssh_config: Path, tm
         runbook("adopt", "node2", "--ssh-config", ssh_config, "--output", tmp_path / "adopted.yml")
         adopted = Site.load(tmp_path / "adopted.yml")
         assert essentials(adopted) == essentials(own)
-        assert adopted.mesos.master.flags == {"slave_ping_timeout": "3secs"}
+        timeout = ask(lab.nodes[0], "cat /etc/mesos-master/slave_ping_timeout || :")  # only `rolled_out` sets it
+        assert adopted.mesos.master.flags == ({"slave_ping_timeout": timeout} if timeout else {})
         assert (adopted.app_order(), list(map(adopted.app_needs, APPS))) == (APPS, list(map(own.app_needs, APPS)))
 
         with Marathon.of(own) as marathon:
