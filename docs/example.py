@@ -27,8 +27,8 @@ EXAMPLE = ROOT / "outputs" / "example"
 HOME, MACHINE = "/srv", "workstation"
 LARGEST = 2_000_000
 """Bytes of the whole record."""
-PRIVATE = re.compile(r"(?<![\w/.-])/(?:home|root|work|Users|var/tmp)/[\w.-]+|site-packages|\.venv")
-"""What paths of a developer's machine look like."""
+PRIVATE = re.compile(r"(?<![\w/.-])/(?:home|root|work|Users|var/tmp)/(?!\.cache/runbook/)[\w.-]+|site-packages|\.venv")
+"""What paths of a developer's machine look like. Uploads arrive in `~/.cache/runbook` on the nodes."""
 PAGE = """\
 # An example record
 

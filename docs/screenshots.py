@@ -71,7 +71,7 @@ def report(page: Page, site: Path) -> Iterator[None]:
     if not complete:
         raise SystemExit("outputs has no record of a rollout that changed something: run `make rollout`")
     page.goto((max(complete, key=lambda path: histories[path].counts["changed"]) / "report.html").absolute().as_uri())
-    page.set_viewport_size({"width": 1000, "height": 490})
+    page.set_viewport_size({"width": 1000, "height": 570})
     section = page.locator("section.section", has_text="List of members").first
     section.locator("details:has(.diff) summary").first.click()
     section.evaluate("section => window.scrollBy(0, section.getBoundingClientRect().top - 60)")
