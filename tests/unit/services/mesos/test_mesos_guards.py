@@ -21,6 +21,7 @@ from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.presence import Presence
+from runbook.remote.ssh.shell import MAIN
 from runbook.services.common.daemon.configured import in_place
 from runbook.services.mesos import configuration, steps
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
@@ -438,7 +439,7 @@ def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> N
         (f"12:{OLD}", f"mesos-{OLD}.c2", f"mesos-{OLD}.c1"),
     )
     assert change.consequence.endswith(": c2, mysql.1 with data in /opt/mysql")
-    assert step.script(change).startswith("systemctl stop mesos-slave")
+    assert step.script(change).startswith(f"{MAIN}systemctl stop mesos-slave")
 
 
 STOPPED = MesosHost().daemon("mesos-slave").state()
