@@ -66,11 +66,11 @@ def script(address: str, port: int) -> str:
 def ask(site: Site, members: Sequence[HostParameters]) -> dict[str, Serving]:
     """Return for each member, by host name, whether it serves. One that cannot be asked is unknown."""
     port = site.zookeeper.client_port
-    config = f"{site.zookeeper.conf_dir}/zoo.cfg"
-    is_new = f"config={quote(config)} data={quote(site.zookeeper.data_dir)}\n{_IS_NEW}"
     with Hosts.of(site) as hosts:
 
         def ask_one(host: HostParameters) -> tuple[str, Serving]:
+            zookeeper = site.on(host).zookeeper
+            is_new = f"config={quote(zookeeper.conf_dir)}/zoo.cfg data={quote(zookeeper.data_dir)}\n{_IS_NEW}"
             output = hosts.only(host.name).run(script(host.address, port) + is_new, DEADLINE)[host.name]
             answer = judge(hosts.reading(host.name), port, output)
             is_silent = answer.presence is Presence.ABSENT and not values(output.stdout, "srvr")

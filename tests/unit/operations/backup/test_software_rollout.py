@@ -18,6 +18,7 @@ from runbook.findings import Finding, Severity
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.step import Step
 from runbook.remote.hosts import Output
+from runbook.remote.ssh.shell import MAIN
 from runbook.services.docker import steps as docker
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos import steps as mesos
@@ -108,7 +109,9 @@ def test_a_package_comes_with_the_dependencies_that_the_host_lacks(
     change = host.plan(step := mesos_package(load()))
     assert change is not None
     assert uploads(change) == ["mesos", "subversion"]
-    assert step.script(change) == f"rpm -Uvh --oldpackage {' '.join(upload.remote for upload in change.uploads)}\n"
+    assert (
+        step.script(change) == f"{MAIN}rpm -Uvh --oldpackage {' '.join(upload.remote for upload in change.uploads)}\n"
+    )
     installed.write_text(f"mesos {MESOS}\n")
     assert host.plan(step) is None
 
