@@ -429,11 +429,14 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         ),
         "remote.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
         "remote.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
-        "remote.serving.ask.ask_one": lambda: serving.script("127.0.0.1", 9),
+        "remote.hosts.Hosts.run_own": lambda: ":",
+        "remote.hosts.Hosts.run_recorded": lambda: ":",
+        "remote.serving.ask.ask_one": lambda: f"config=/c data=/d\n{serving.script('127.0.0.1', 9)}{serving._IS_NEW}",
         "rollout.anchors.log": lambda: anchors.log_script(anchor),
         "rollout.anchors.logged": lambda: anchors.LOGGED,
-        "services.common.drills.RememberedDrill._forget": lambda: "rm -f /var/lib/runbook/drills/0.json",
-        "services.common.drills.RememberedDrill._write": ask(lambda hosts: RememberedDrill(hosts, "x", 0)._write(note)),
+        "services.common.drills.RememberedDrill._change": ask(
+            lambda hosts: RememberedDrill(hosts, "x", 0)._write(note)
+        ),
         "services.docker.checks.DockerSnapshot.recovered": lambda: docker_workload.FORGET,
         "services.marathon.chapter.MarathonChapter.lost_hosts": ask_in(MarathonChapter, "lost_hosts"),
         "services.marathon.apps.recovery.CrashDrill.kill": ask(drill.kill),
@@ -620,7 +623,7 @@ def kinds(base: type = Step) -> set[Any]:
 HOSTS_RUN = (
     r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|switch|registry|web)\.)"
     r"(?!self\.(?:_client|dispatcher)\.|run\.|_Rollout\(|super\(\)\.)"
-    r"(?!(?:FleetAttempt|Invocation\.of|RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked)?"
+    r"(?!(?:FleetAttempt|Invocation\.of|RollingSlaves|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked|_recorded)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 
