@@ -160,7 +160,7 @@ def _default(value: Any) -> str:
         value = list(value)
     text = value if isinstance(value, str) else json.dumps(value, default=str)
     text = re.sub(f"^{re.escape(str(Path.home()).rstrip('/'))}/(?=[.])", "~/", text.strip('"'))
-    return f"`{text}`" if len(text) < 100 else "those of the document"
+    return f"`{text}`" if len(text) < 100 else "those of the 2016 guide"
 
 
 def anchor(path: str) -> str:
@@ -176,7 +176,7 @@ def _parameters() -> str:
     lines = []
     for path, description, rows in parameters():
         lines += [f"## {path or 'Top level'}", "", description, ""]
-        lines += ["| parameter | meaning | type | default | document |", "| --- | --- | --- | --- | --- |"]
+        lines += ["| parameter | meaning | type | default | 2016 guide |", "| --- | --- | --- | --- | --- |"]
         for row in rows:
             lines.append(_row(f"`{row.name}`", row.description, row.type, row.default, row.sections))
         lines.append("")

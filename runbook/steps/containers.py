@@ -4,7 +4,7 @@ They need a Docker client of version 1.11 or later. A container is compared with
 recreated only if a field differs that Docker cannot change in place. Volumes are directories of the host, so that the
 data survives.
 
-The document starts containers without a name (8.2); Docker then chooses a random one. So the step also looks for a
+The 2016 guide starts containers without a name (8.2); Docker then chooses a random one. So the step also looks for a
 container that publishes the desired port. If that container has the same image, it is renamed and compared like any
 other. If anything else holds the port, the step fails, names the holder and changes nothing.
 

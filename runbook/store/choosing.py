@@ -55,7 +55,7 @@ def passed_over(backups: Iterable[Backup], chosen: Backup, parts: Collection[str
     """Return a line for each of `backups` that is newer than `chosen`, and has its site and one of `parts`."""
     return [
         Note(
-            f"passed over the newer backup {other.id}: {_reason(other, chosen.manifest, parts or other.attempted)}",
+            f"skipped the newer backup {other.id}: {_reason(other, chosen.manifest, parts or other.attempted)}",
             NoteLevel.DETAIL if other.before_restore else NoteLevel.WARNING,
         )
         for other in (backup.manifest for backup in backups)

@@ -115,7 +115,7 @@ class Store(StoreDirectory):
         parts count. It may lack an item that no earlier backup holds. Of a part in `wanted`, only the selected items
         count, and it must hold one of them.
 
-        Raises BackupError if there is none or several. `last` does not pass over a newer backup that is damaged.
+        Raises BackupError if there is none or several. `last` does not skip a newer backup that is damaged.
         """
         hint = f"choose one from `runbook backup list {shlex.quote(str(self.root))}`"
         if reference != "last":

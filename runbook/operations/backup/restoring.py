@@ -213,7 +213,7 @@ class Restore(Operation):
             hint = f"the first one ran {later[0]}; to take it anyway, name it with --backup in place of --before"
             refuse("before", f"no backup had ended by {moment}", hint)
         if later:
-            return f"--before is {moment}; passed over {plural(len(later), 'backup')} that ended later"
+            return f"--before is {moment}; skipped {plural(len(later), 'backup')} that ended later"
         return f"--before is {moment}"
 
     def _refuse_doubtful_last(self, parts: Set[str]) -> None:

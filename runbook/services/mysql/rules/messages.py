@@ -106,7 +106,7 @@ KNOWN: tuple[KnownCause, ...] = (
     ),
     KnownCause(
         "mysql.data-damaged",
-        "files of InnoDB are damaged",
+        "InnoDB files are damaged",
         hint="suspend the app, copy the data directory, and check the disk (dmesg); then restore a backup, or dump "
         "the copy with innodb_force_recovery=1",
         on_host=LOG,

@@ -614,7 +614,7 @@ def test_a_dead_host_hides_no_newer_dump(cluster, emitted) -> None:
         back_up()
     restore("plan")
     back_up("verify")
-    assert notes(emitted).count(f"passed over the newer backup {store().backups()[0][-1].id}") == 2
+    assert notes(emitted).count(f"skipped the newer backup {store().backups()[0][-1].id}") == 2
     cluster["database"] = ""
     restore(only="database")
     assert cluster["database"] == "newer rows"
@@ -852,7 +852,7 @@ def test_before_takes_the_newest_backup_that_had_ended(cluster: dict[str, str], 
     chapter.restore()
     chapter.finish()
     assert cluster["database"] == "rows before the accident"
-    assert f"--before is {accident:%Y-%m-%d %H:%M:%S} UTC; passed over 1 backup that ended later" in notes(emitted)
+    assert f"--before is {accident:%Y-%m-%d %H:%M:%S} UTC; skipped 1 backup that ended later" in notes(emitted)
 
 
 def test_a_plan_keeps_its_backup_when_before_has_got_another_meaning(

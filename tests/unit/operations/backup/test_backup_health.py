@@ -35,8 +35,8 @@ def test_last_is_decided_by_the_wanted_parts(store: Store, tmp_path: Path) -> No
     assert store.find(parts=["database"]).id == partial.id
     assert store.find(parts=["database", "software"]).id == whole.id
     assert store.passed_over(whole, ["database", "software"]) == [
-        f"passed over the newer backup {partial.id}: software: {DEAD}; whole in it: database",
-        f"passed over the newer backup {future.id}: it is dated in the future",
+        f"skipped the newer backup {partial.id}: software: {DEAD}; whole in it: database",
+        f"skipped the newer backup {future.id}: it is dated in the future",
     ]
     assert future.id in command("extract", store, "--part", "database", "--to", tmp_path / "out").stderr
     assert (tmp_path / "out" / "content").read_text() == "10\n"
@@ -239,7 +239,7 @@ def test_a_machine_whose_clock_is_before_all_backups_finds_the_last(store: Store
 
 def test_verify_names_the_backups_that_are_newer_than_last(store: Store) -> None:
     _, newer = made(store, 40, database=WHOLE), made(store, 1, database=CORRUPT)
-    assert f"passed over the newer backup {newer.id}" in command("verify", store, "--backup", "last").stderr
+    assert f"skipped the newer backup {newer.id}" in command("verify", store, "--backup", "last").stderr
 
 
 def test_the_released_members_name_what_a_backup_missed(store: Store) -> None:
