@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook._util.paths import read_regular
 from runbook._util.wording import first
 from runbook.errors import ParameterError, RunbookError
@@ -73,7 +74,7 @@ def _replaceable(directory: Path, new: WrittenFiles) -> list[str]:
             raise _occupied(directory, f"the directory is not empty, and has no earlier export: {first(others, 3)}")
         return []
     try:
-        old = msgspec.json.decode(read(directory, LIST), type=WrittenFiles)
+        old = from_json(read(directory, LIST), WrittenFiles)
     except msgspec.MsgspecError as error:
         raise _occupied(directory, f"{LIST} is damaged: {error}") from error
     if old.target != new.target or set(old.apps).isdisjoint(new.apps):

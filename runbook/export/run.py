@@ -8,6 +8,7 @@ from typing import Literal
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook._util.wording import first, plural
 from runbook.export import clients, decisions, directory, secret_script
 from runbook.export.compose import writer as compose
@@ -89,7 +90,7 @@ def _changed_secrets(to: Path, result: ExportReport) -> list[str]:
     The secrets of a command are numbered, so a key gets another meaning when one before it is added or dropped.
     """
     try:
-        earlier = msgspec.json.decode(directory.read(to, "report.json"), type=ExportReport)
+        earlier = from_json(directory.read(to, "report.json"), ExportReport)
     except (OSError, msgspec.MsgspecError):
         return []  # the first export; or an edited report, which `directory.write` refuses
     before = {app.id: app.secrets for app in earlier.apps if app.file}

@@ -20,6 +20,7 @@ from pathlib import Path
 import msgspec
 from distributed import Client, Future, KilledWorker
 
+from runbook._util.decoding import from_json
 from runbook.errors import RecordError
 from runbook.fleet import station, transfer
 from runbook.fleet.cluster import ANSWER
@@ -222,7 +223,7 @@ class Dispatcher:
         if self._sent.get(sent.state.site.name) is not sent:  # it was given up
             return
         try:
-            answer = msgspec.json.decode(sent.future.result(timeout=self._roster.patience), type=SiteAnswer)
+            answer = from_json(sent.future.result(timeout=self._roster.patience), SiteAnswer)
         except (Exception, CancelledError) as error:  # noqa: BLE001 (Dask's errors, and whatever the task raised)
             self._roster.refresh()  # names a lost scheduler as the cause, and keeps the next job from a dead worker
             if isinstance(error, KilledWorker) or not sent.worker.is_alive:

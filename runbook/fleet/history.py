@@ -9,6 +9,7 @@ from datetime import datetime
 
 import msgspec
 
+from runbook._util.decoding import from_builtins
 from runbook.fleet import results
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
 from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN, SiteResult
@@ -107,13 +108,13 @@ class FleetHistory:
         match entry["event"]:
             case "run_opened":
                 self.opened = entry
-                self.order = msgspec.convert(entry["order"], FleetOrder)
-                self.access = msgspec.convert(entry["access"], FleetAccess)
-                for number, wave in enumerate(msgspec.convert(entry["waves"], list[list[FleetSite]]), 1):
+                self.order = from_builtins(entry["order"], FleetOrder)
+                self.access = from_builtins(entry["access"], FleetAccess)
+                for number, wave in enumerate(from_builtins(entry["waves"], list[list[FleetSite]]), 1):
                     self.states |= {site.name: SiteState(site, number) for site in wave}
             case "run_resumed":
                 self.abandon()
-                self.access = msgspec.convert(entry["access"], FleetAccess)
+                self.access = from_builtins(entry["access"], FleetAccess)
                 self.order = msgspec.structs.replace(self.order, max_errors=entry["max_errors"])
                 self.attempts, self.stopped, self.waiting, self.closed = self.attempts + 1, "", 0, False
             case "sites_left_out":
@@ -136,7 +137,7 @@ class FleetHistory:
                 if state.outcome == RUNNING:
                     began, ended = map(datetime.fromisoformat, (state.started, entry["time"]))
                     state.seconds = (ended - began).total_seconds()
-                state.result, state.doing = msgspec.convert(entry["result"], SiteResult), ""
+                state.result, state.doing = from_builtins(entry["result"], SiteResult), ""
                 state.is_requeued = False
                 if state.result.record:
                     state.record, state.has_record = state.result.record, True

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook.errors import RecordError
 from runbook.fleet.job import SiteJob
 from runbook.records import files
@@ -30,7 +31,7 @@ class JobLog(msgspec.Struct):
     def read(cls, path: Path) -> JobLog:
         """Return the log in a file; an empty one if there is no file. Raises RecordError."""
         try:
-            return msgspec.json.decode(files.read(path), type=cls)
+            return from_json(files.read(path), cls)
         except FileNotFoundError:
             return cls()
         except (OSError, msgspec.DecodeError) as error:

@@ -23,6 +23,7 @@ from filelock import FileLock
 
 from runbook import chapters
 from runbook._util.concurrency import poll
+from runbook._util.decoding import from_json
 from runbook._util.exit_handlers import skip_final_collection
 from runbook._util.paths import upwards
 from runbook.errors import RecordError, RunbookError
@@ -230,7 +231,7 @@ def main() -> None:
         request.ready()
         pipe = os.dup(sys.stdout.fileno())
         os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # kernels and other programs must not write to the pipe
-        answer = SiteProcess(msgspec.json.decode(job, type=SiteJob), Path(outputs), server).answer()
+        answer = SiteProcess(from_json(job, SiteJob), Path(outputs), server).answer()
         with suppress(BrokenPipeError), open(pipe, "wb") as file:  # without its worker, the record is the answer
             file.write(msgspec.json.encode(redact_data(msgspec.to_builtins(answer))))
 

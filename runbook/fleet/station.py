@@ -20,6 +20,7 @@ from distributed import Status, Worker, get_worker
 from distributed.comm.addressing import unparse_host_port
 
 import runbook
+from runbook._util.decoding import from_json
 from runbook._util.hashing import sha256
 from runbook._util.paths import upwards
 from runbook.errors import RunbookError
@@ -170,7 +171,7 @@ def interrupt(run: str, dask_worker: Worker) -> None:
 
 def carry_out(encoded: bytes) -> bytes:
     """The task: carry out a `SiteJob`, and return its `SiteAnswer`. Chapters are announced under the run's name."""
-    worker, job = get_worker(), msgspec.json.decode(encoded, type=SiteJob)
+    worker, job = get_worker(), from_json(encoded, SiteJob)
     announced = ""
 
     def waiting(chapter: str) -> None:

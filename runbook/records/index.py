@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook.errors import RecordError
 from runbook.records import files, listing
 from runbook.records.journal import MALFORMED
@@ -82,7 +83,7 @@ def _known(outputs: Path) -> dict[str, RecordRow]:
     """Return the rows of a directory's index by record name; empty if it is missing or from another version."""
     try:
         data = DATA.search(files.read(outputs / INDEX))
-        listed = msgspec.json.decode(data[1], type=list[RecordRow]) if data else []
+        listed = from_json(data[1], list[RecordRow]) if data else []
     except (OSError, RecordError, *MALFORMED):
         return {}
     return {row.record: row for row in listed}

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
 from runbook.records import files, journal, record, record_json
@@ -99,7 +100,7 @@ def _row(directory: Path, known: RecordRow | None) -> RecordRow:
         if closed and known is not None and seal and known.seal == seal:
             return known
         data = files.read(directory / RECORD) if closed else _derived(directory)
-        return _of_content(name, msgspec.json.decode(data, type=_ListedRecord), closed, seal)
+        return _of_content(name, from_json(data, _ListedRecord), closed, seal)
     except RecordError as error:
         return RecordRow(record=name, closed=closed, problem=error.message)
     except (OSError, *MALFORMED) as error:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from runbook._util import sockets
+from runbook._util.decoding import from_builtins
 from runbook._util.hashing import file_sha256
 from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.facts.cache import FactStore
@@ -157,7 +158,7 @@ class Supervisor:
         if error:
             name, message, hint = error
             raise ERRORS.get(name, RunbookError)(message, hint)
-        return msgspec.convert(answer, kind)
+        return from_builtins(answer, kind)
 
 
 class _Server(socketserver.ThreadingUnixStreamServer):

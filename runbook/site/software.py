@@ -14,6 +14,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook._util.paths import read_regular
 from runbook.errors import ParameterError, Problem
 from runbook.site.roles import ROLES, Role
@@ -77,7 +78,7 @@ class Software(msgspec.Struct, frozen=True):
     def read(cls, directory: Path) -> Software:
         """Return what a directory lists. Raises OSError, and ValueError if the list is damaged or too new."""
         try:
-            contents = msgspec.json.decode(read_regular(directory / CONTENTS, _LARGEST), type=SoftwareContents)
+            contents = from_json(read_regular(directory / CONTENTS, _LARGEST), SoftwareContents)
         except msgspec.MsgspecError as error:
             raise ValueError(f"damaged: {error}") from error
         if contents.format != FORMAT:

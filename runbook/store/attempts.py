@@ -9,6 +9,7 @@ from typing import Annotated
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook.errors import BackupError, RecordError
 from runbook.records import files
 from runbook.store.blobs import writing
@@ -76,7 +77,7 @@ def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
     attempts = []
     for path in sorted(store.root.glob("restores/[0-9]*Z-*.json")):
         try:
-            attempt = msgspec.json.decode(files.read(path), type=RestoreAttempt)
+            attempt = from_json(files.read(path), RestoreAttempt)
         except (OSError, RecordError, msgspec.MsgspecError) as error:
             hint = "delete this note of an interrupted restore; `runbook backup list` shows what that restore saved"
             raise BackupError(f"{path}: cannot be read", hint) from error

@@ -16,6 +16,7 @@ from typing import IO
 
 import msgspec
 
+from runbook._util.decoding import from_builtins, from_json
 from runbook._util.paths import open_regular, read_regular
 from runbook.errors import BackupError
 from runbook.events import reported
@@ -174,7 +175,7 @@ class Blobs:
                 path.unlink()
 
     def _index(self, sha256: str, recipients: Recipients, compression: Compression) -> Path:
-        name = f"{msgspec.convert(sha256, Digest)}{_INDEX_SUFFIXES[compression]}"
+        name = f"{from_builtins(sha256, Digest)}{_INDEX_SUFFIXES[compression]}"
         return self.root / "index" / recipients.id / sha256[:2] / name
 
     @contextmanager
@@ -198,7 +199,7 @@ class Blobs:
 def _indexed(path: Path) -> Entry | None:
     """Return the entry in a file of the index; None if it is missing or damaged."""
     try:
-        return msgspec.json.decode(read_regular(path, SAMPLE), type=Entry)
+        return from_json(read_regular(path, SAMPLE), Entry)
     except (OSError, ValueError, msgspec.MsgspecError):
         return None
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import msgspec
 
+from runbook._util.decoding import from_builtins
 from runbook.errors import BackupError
 from runbook.store.backup import Backup
 from runbook.store.manifest import EntryName
@@ -43,7 +44,7 @@ def extract(backup: Backup, part: str, target: Path) -> int:
 def _contents(backup: Backup, part: str) -> dict[str, list[str]]:
     """Return the entries of each file by its path: one each, or those that the part's summary has as `joined`."""
     try:
-        joined = msgspec.convert(backup.manifest.parts[part].get("joined", {}), dict[EntryName, list[str]])
+        joined = from_builtins(backup.manifest.parts[part].get("joined", {}), dict[EntryName, list[str]])
     except msgspec.ValidationError as error:
         raise BackupError(f"backup {backup.id} is damaged: {part}: {error}", "use another backup") from error
     single = {name: [name] for name in backup.names(f"{part}/")}

@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from runbook._util.decoding import from_builtins, from_json
 from runbook.errors import BackupError
 from runbook.store import format1
 from runbook.store.health import PartHealth
@@ -69,7 +70,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
             digests = {name: entry.sha256 for name, entry in self.entries.items() if entry.size}
             return format1.health(part, self.parts[part], digests, self.uncovered)
         try:
-            return msgspec.convert(self.parts[part], PartHealth)
+            return from_builtins(self.parts[part], PartHealth)
         except msgspec.ValidationError as error:
             return PartHealth(failure=f"its summary cannot be read: {error}")
 
@@ -135,7 +136,7 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """Return the manifest in a file. Raises BackupError, with `place` in its message."""
         check_format(data, place)
         try:
-            return msgspec.json.decode(data, type=cls)
+            return from_json(data, cls)
         except msgspec.MsgspecError as error:
             raise BackupError(f"{place}: damaged: {error}", "use another backup") from error
 
@@ -147,7 +148,7 @@ class _Versioned(msgspec.Struct):
 def check_format(data: bytes, place: object) -> int:
     """Return the format of a JSON object. Raises BackupError unless this version reads it."""
     try:
-        number = msgspec.json.decode(data, type=_Versioned).format
+        number = from_json(data, _Versioned).format
     except msgspec.MsgspecError as error:
         raise BackupError(f"{place}: damaged: {error}", "use another backup") from error
     if not 1 <= number <= FORMAT:
@@ -158,6 +159,6 @@ def check_format(data: bytes, place: object) -> int:
 def check_name(name: str) -> None:
     """Raise BackupError unless `name` can name an entry."""
     try:
-        msgspec.convert(name, EntryName)
+        from_builtins(name, EntryName)
     except msgspec.ValidationError:
         raise BackupError(f"invalid entry name {name!r}", "use a relative path without . and ..") from None

@@ -9,6 +9,8 @@ from typing import Annotated, Any, Protocol
 
 import msgspec
 
+from runbook._util.decoding import from_builtins
+
 _NAME = "proof"
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
@@ -58,7 +60,7 @@ class RestoreProof(msgspec.Struct, frozen=True):
     def of(cls, backup: _Annotatable) -> RestoreProof | None:
         """Return the note of a backup; None if there is none that can be read."""
         try:
-            return msgspec.convert(backup.annotation(_NAME), cls)
+            return from_builtins(backup.annotation(_NAME), cls)
         except msgspec.ValidationError:
             return None
 

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook._util.hashing import sha256
 from runbook.errors import BackupError
 from runbook.signing.allowed_signers import AllowedSigners
@@ -62,9 +63,9 @@ class BundleContents(msgspec.Struct, frozen=True):
     def parse(cls, data: bytes, signed: bytes, place: object) -> tuple[BundleContents, Envelope]:
         """Return the contents of `LIST` and of `STATEMENT`. Raises BackupError unless they belong together."""
         try:
-            if (number := msgspec.json.decode(data, type=_Numbered).format) != FORMAT:
+            if (number := from_json(data, _Numbered).format) != FORMAT:
                 raise BackupError(f"{place}: format {number} is not known to this version", "use a later runbook")
-            contents, envelope = msgspec.json.decode(data, type=cls), Envelope.parse(signed)
+            contents, envelope = from_json(data, cls), Envelope.parse(signed)
         except (msgspec.MsgspecError, ValueError) as error:
             raise BackupError(f"{place}: its list of contents is damaged: {error}", COPY_AGAIN) from error
         if envelope.payload != statement(data) or envelope.invalid():

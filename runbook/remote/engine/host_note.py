@@ -9,6 +9,7 @@ import json
 import stat
 from dataclasses import asdict
 
+from runbook._util.decoding import from_builtins
 from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.facts.files import FileText
@@ -50,15 +51,13 @@ def read(host: HostFacts) -> HostUndo | None:
     file = host.value(fact())
     if file is None:
         return None
-    import msgspec  # a command starts faster without it
-
     if file.is_link or file.content is None or file.mode & (stat.S_IWGRP | stat.S_IWOTH):
         raise _damaged("it is not a small file that only its owner can write")
     try:
         data = json.loads(file.content)
         if data["format"] > FORMAT:
             raise StepFailed(f"{file.path} has format {data['format']}, of a later release", "update the runbook")
-        state = msgspec.convert(data, HostUndo)
+        state = from_builtins(data, HostUndo)
     except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
         raise _damaged(f"it is not a note of format {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-import msgspec
-
+from runbook._util.decoding import from_builtins
 from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.remote.gates.limit import EVENT, ChangeEffect, DiffLines, ListedChange, PlanLimit
@@ -27,7 +26,7 @@ def limit_of(plan: str, steps: Iterable[Entry], applied: Iterable[Entry]) -> Pla
             host.listed.append(ListedChange(step["step"], lines, step.get("uncertain", False)))
     for entry in applied:
         if entry["event"] == EVENT and entry["plan"] == plan:
-            limit.on(entry["host"]).add(msgspec.convert(entry, ChangeEffect))
+            limit.on(entry["host"]).add(from_builtins(entry, ChangeEffect))
     return limit
 
 

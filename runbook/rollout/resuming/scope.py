@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 import msgspec
 
+from runbook._util.decoding import from_json
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.outcomes import Outcome
 from runbook.remote.engine.targets import READ_ONLY_HINT, Limit, Targets
@@ -105,7 +106,7 @@ class Scope:
     @classmethod
     def of_environment(cls) -> Self:
         """Return the scope that the rollout passed to this Jupyter kernel; without a rollout, everything."""
-        return msgspec.json.decode(os.environ.get(VARIABLE, "{}"), type=cls)
+        return from_json(os.environ.get(VARIABLE, "{}"), cls)
 
     @classmethod
     def in_force(cls) -> Scope:

@@ -6,8 +6,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-import msgspec
-
+from runbook._util.decoding import from_builtins
 from runbook._util.wording import first
 from runbook.errors import BackupError, StepFailed
 from runbook.events import Note
@@ -71,7 +70,7 @@ class SavedDatabase:
         if CATALOG not in backup.manifest.entries:
             return _SavedDump(backup)
         try:
-            return SavedDatabase(backup, msgspec.convert(backup.json(CATALOG), SavedCatalog))
+            return SavedDatabase(backup, from_builtins(backup.json(CATALOG), SavedCatalog))
         except ValueError as error:
             raise BackupError(f"backup {backup.id} is damaged: {CATALOG}: {error}", "use another backup") from error
 
