@@ -218,7 +218,7 @@ def test_start_page_opens_with_the_status_or_why_it_is_unknown(answer, shown, tm
     copies.create(site, "plan", ROOT / "notebooks", recording.directory, status)
     recording.close()
     introduction, cluster, *_ = nbformat.read(recording.directory / "start.ipynb", as_version=4).cells
-    assert '"the document"' in introduction.source
+    assert '"the 2016 guide"' in introduction.source
     assert shown in cluster.outputs[0].data["text/html"]
 
 
