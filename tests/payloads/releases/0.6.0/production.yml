@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./.runbook.schema.json
-# The cluster of the source document: three hosts that run all services. This example contains every parameter. Below
+# The cluster of the 2016 guide: three hosts that run all services. This example contains every parameter. Below
 # `hosts`, values are the defaults unless a comment gives another default, so your own file only needs `name`, `ssh`,
-# `hosts`, and the parameters that differ. Numbers in parentheses are sections of the document.
+# `hosts`, and the parameters that differ. Numbers in parentheses are sections of the 2016 guide.
 # parameters/README.md explains the use with your own hosts, and references to secrets.
 
 name: production # part of the names of record directories
@@ -10,7 +10,7 @@ name: production # part of the names of record directories
 ssh:
   config: null # ~/.ssh/config: take the fields that are left out here from OpenSSH's configuration, with ProxyJump and certificates
   alias: null # only in `ssh:` of a host: its name in that configuration; null: its address
-  user: root # as in the document; for another user, set `become: sudo`
+  user: root # as in the 2016 guide; for another user, set `become: sudo`
   port: 22
   key: ~/.ssh/id_ed25519 # default: the keys of the SSH agent and ~/.ssh. Relative paths begin in the directory of this file
   passphrase: null # a reference to the passphrase of key files, for instance env:RUNBOOK_KEY; not needed for keys in the SSH agent
@@ -103,7 +103,7 @@ mesos:
     work_dir: /var/lib/mesos # the default of 0.28.0 is /tmp/mesos, from which systemd-tmpfiles removes files
     containerizers: docker,mesos # the default of Mesos is mesos, with which chapters 5 and 6 do not work
     executor_registration_timeout: 5mins # the default of Mesos is one minute, too short for loading an image
-    # (3.3) [8400-9100] of the document includes the ports of the registry and its web UI.
+    # (3.3) [8400-9100] of the 2016 guide includes the ports of the registry and its web UI.
     ports: "[8401-8599,8601-9100]"
     cpus: null # null: all CPUs, of which masters and ZooKeeper on the same host need a share
     mem: null # MB; null: all memory less 1 GB
@@ -139,7 +139,7 @@ marathon:
 # (5.1)
 docker:
   package: docker-engine
-  version: null # null: the newest version in the yum repository; 1.11.1 in the document (0.3)
+  version: null # null: the newest version in the yum repository; 1.11.1 in the 2016 guide (0.3)
   settings: {} # keys of daemon.json, for instance {log-level: warn}; null removes one
   allowed_drop_ins: [] # as for the master, for instance [http-proxy.conf]
 
@@ -153,10 +153,10 @@ mysql:
   container_port: 3306
   host_port: 0 # (6.3) 0: Mesos assigns a port from mesos.slave.ports
   user: test
-  password: env:RUNBOOK_MYSQL_PASSWORD # the document writes both passwords into the app definition
+  password: env:RUNBOOK_MYSQL_PASSWORD # the 2016 guide writes both passwords into the app definition
   root_password: env:RUNBOOK_MYSQL_ROOT_PASSWORD
-  database: BucketList # the value of MYSQL_DATABASE; the image ignores MYSQL_DB of the document
-  volume: /opt/mysql # on the host; the document has none and loses the data with the container
+  database: BucketList # the value of MYSQL_DATABASE; the image ignores MYSQL_DB of the 2016 guide
+  volume: /opt/mysql # on the host; the 2016 guide has none and loses the data with the container
   binary_log_days: null # write a binary log into `volume`, and keep it for this many days; null: as the image does
   definition: null # an inherited app as `adopt` writes it, with $mysql.NAME for a parameter; null: the runbook's own app
   host: node1 # the slave that stores the data; default null: the first slave of this file
@@ -190,11 +190,11 @@ open_ports: 8000-9100 # (2.2.5) the ports that the firewall opens
 # can pull images, and prints the sha256 with which to replace the zeros: an archive with another sum is refused.
 images:
   centos:
-    tag: centos:7.2.1511 # the document's `latest` of June 2016
+    tag: centos:7.2.1511 # the 2016 guide's `latest` of June 2016
     file: ../images/centos.tar
     sha256: "0000000000000000000000000000000000000000000000000000000000000000"
   mysql:
-    tag: mysql:5.7.13 # the document's `latest` of June 2016
+    tag: mysql:5.7.13 # the 2016 guide's `latest` of June 2016
     file: ../images/mysql.tar
     sha256: "0000000000000000000000000000000000000000000000000000000000000000"
   registry:
@@ -234,7 +234,7 @@ apps:
 # More apps, in the files that you already have: files, directories or globs, for instance [apps, ../shop/*.json].
 app_files: []
 
-# What the runbook adds to the document. docs/reference/parameters.md has the gain and the cost of each.
+# What the runbook adds to the 2016 guide. docs/reference/parameters.md has the gain and the cost of each.
 improvements:
   log_rotation: true
   libprocess_ip: null # true: also where another script than the package's starts Marathon
