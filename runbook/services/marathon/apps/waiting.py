@@ -71,8 +71,8 @@ _BY_SHORTAGE = {
     Shortage.CONSTRAINT: _waits(
         "constraint-unmet",
         "a constraint allows no further instance",
-        "relax the constraint of {app}, or reduce the number of its instances; if it keeps data on a host, copy or "
-        "restore that data first; if the tasks that a deployment is to replace are in the way, lower its "
+        "relax the constraint of {app} (first copy or restore any data that the app keeps on a host), or reduce the "
+        "number of its instances; if the tasks that a deployment is to replace are in the way, lower its "
         "upgradeStrategy.minimumHealthCapacity",
         "d2iq-archive/marathon#1425",
     ),
