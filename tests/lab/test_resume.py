@@ -8,7 +8,7 @@ import os
 import signal
 import subprocess
 import sys
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
@@ -115,6 +115,21 @@ def kill(process: subprocess.Popen[str], victim: str, entries: Sequence[journal.
             os.kill(kernels[-1], signal.SIGKILL)
 
 
+def check_writes(entries: Sequence[journal.Entry]) -> None:
+    """Check that no change of a file was recorded twice, unless a rollback of that file lies between the two."""
+    written = defaultdict(set)
+    for entry in entries:
+        if entry.get("status") != "changed":
+            continue
+        host, step, diff = entry["host"], entry["step"], entry["diff"]
+        if step.startswith("rollback of /"):
+            written[host, step.removeprefix("rollback of ")].clear()
+        elif diff.startswith("---"):
+            path = diff.splitlines()[1].removeprefix("+++ ")
+            assert (step, diff) not in written[host, path], f"{host}: {step} was recorded twice"
+            written[host, path].add((step, diff))
+
+
 def check_end(command: Command, lab: Lab, ask: Ask, chapters: str) -> None:
     """Check that the cluster is as after an undisturbed rollout, and that nothing else is left."""
     content = json.loads((command.record / record.RECORD).read_text())
@@ -122,12 +137,7 @@ def check_end(command: Command, lab: Lab, ask: Ask, chapters: str) -> None:
     assert not any(files.TEMPORARY in name for name in files.names(command.record))
     kernels = [entry["process"]["pid"] for entry in command.entries() if entry["event"] == "chapter_started"]
     wait_for(lambda: not any(Path(f"/proc/{pid}/exe").exists() for pid in kernels))
-    writes = Counter(
-        (entry["host"], entry["step"], entry["diff"])
-        for entry in command.entries()
-        if entry.get("status") == "changed" and entry["diff"].startswith("---")
-    )
-    assert set(writes.values()) <= {1}, "a change of a file was recorded twice"
+    check_writes(command.entries())
     assert holder_of(Site.load(command.site_file)) is None
     assert [ask(node, STAGED) for node in lab.nodes] == [""] * len(lab.nodes)
     command.run(str(command.site_file), "--chapters", chapters, "--mode", "verify")
