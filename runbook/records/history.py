@@ -78,6 +78,17 @@ class ChapterHistory:
         ]
 
     @property
+    def last_section(self) -> SectionHistory | None:
+        """The section that the last run began last, if any.
+
+        Since format 6, events between two sections do not count: a chapter takes its files back after a failure.
+        """
+        sections = [section for section in self.sections if section.attempt == self.attempt]
+        if self.format >= 6:
+            sections = [section for section in sections if section.number]
+        return sections[-1] if sections else None
+
+    @property
     def achieved(self) -> Outcome:
         """The outcome of the runs so far. It is `changed` even if only an unfinished section made a change."""
         return self.achieved_by(section for section in self.sections if section.completed)
@@ -100,7 +111,7 @@ class ChapterHistory:
 
     def conclude(self) -> None:
         """Set the outcome of a chapter that did not report one: failed if its last section failed, else died."""
-        last = next((section for section in reversed(self.sections) if section.attempt == self.attempt), None)
+        last = self.last_section
         if last is not None and last.outcome is Outcome.FAILED:
             self.outcome, self.reason = Outcome.FAILED, last.error
         else:

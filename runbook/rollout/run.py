@@ -268,7 +268,8 @@ class _Rollout:
             raise
         finally:
             alone = notebook not in self.beside
-            history = History.of(entry for entry in entries.read() if alone or entry.get("chapter") == notebook.number)
+            history = History(format=record.FORMAT)  # the entry that names the format lies before this chapter
+            history.extend(entry for entry in entries.read() if alone or entry.get("chapter") == notebook.number)
             chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
             if not chapter.finished:
                 self._conclude(chapter, nb.metadata.papermill.get("stopped", reason))
@@ -283,8 +284,9 @@ class _Rollout:
             chapter.outcome = Outcome.DIED
         if chapter.outcome is Outcome.DIED:
             chapter.reason = stopped or "the notebook ended without the cell that finishes the chapter"
-            if chapter.sections and chapter.sections[-1].outcome is Outcome.DIED:
-                chapter.reason = f"section {chapter.sections[-1].number}: {chapter.reason}"
+            last = chapter.last_section
+            if last is not None and last.outcome is Outcome.DIED:
+                chapter.reason = f"section {last.number}: {chapter.reason}"
         self._record(
             event="chapter_finished",
             chapter=chapter.number,

@@ -12,6 +12,7 @@ import pytest
 from runbook.errors import RecordError
 from runbook.outcomes import Outcome
 from runbook.records import attempts, closing, files, journal, record
+from runbook.records.history import History
 from runbook.records.process import ProcessIdentity, machine
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE
@@ -94,6 +95,15 @@ def test_stopped_attempt_does_not_stop_the_next_one(tmp_path: Path) -> None:
     assert closing.close(directory).outcome == "died"
     closing.reopen(directory, INPUTS)
     assert closing.close(directory).outcome == "changed"
+
+
+@pytest.mark.parametrize(("record_format", "outcome"), [(5, "died"), (6, "failed")])
+def test_steps_after_a_failed_section_end_a_chapter_as_its_format_sealed_it(record_format: int, outcome: str) -> None:
+    between = {"chapter": "1", "section": None, **step("node1", "rollback of /etc/conf", "changed")}
+    *unfinished, _ = chapter("1", "ZooKeeper", Mode.APPLY, "", *section("1.1", "Write", "failed"), between)
+    history = History(format=record_format)
+    history.extend({"time": "2027-01-03T12:00:00.000Z", **event} for event in unfinished)
+    assert history.outcome == outcome
 
 
 # verification

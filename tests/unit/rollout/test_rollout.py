@@ -24,6 +24,7 @@ from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock import SiteLock
 from runbook.site import Site
 from tests.support.running.notebook_runs import NO_LOCK, SITE, Rollout, chapters, kernel_environment, rollout
+from tests.support.samples import records
 from tests.support.samples.signers import make_key
 
 # Rollouts in kernels, each read by several tests.
@@ -195,6 +196,31 @@ def needing(directory: Path, **roles: str) -> Path:
 
 def invoke(notebooks: Path, *options: str) -> Rollout:
     return Rollout(CliRunner().invoke(main, ["rollout", str(SITE), "--notebooks", str(notebooks), *options]))
+
+
+@pytest.mark.usefixtures("no_kernels")
+@pytest.mark.parametrize(
+    ("has_ended", "status", "ending"),
+    [(True, 1, ("failed", "disk full")), (False, 4, ("died", "section 0.1: stopped"))],
+)
+def test_files_that_are_taken_back_do_not_hide_how_the_last_section_ended(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_ended: bool, status: int, ending: tuple[str, str]
+) -> None:
+    def execute(nb: nbformat.NotebookNode, name: str, output: str, kernel: Mock, **_: Any) -> None:
+        place = {"chapter": "0", "section": None}
+        started, finished = records.section("0.1", "Write", "failed", error="disk full")
+        records.write(
+            Path(kernel.environment["RUNBOOK_RECORD"]),
+            {"event": "chapter_started", **place, "title": "Practice", "mode": "apply"},
+            *([started, finished] if has_ended else [started]),
+            {**place, **records.step("node1", "rollback of /etc/conf", "changed")},
+        )
+        nb.metadata.papermill["stopped"] = "stopped"
+
+    monkeypatch.setattr(engine.RunbookEngine, "execute_notebook", execute)
+    done = invoke(needing(tmp_path / "notebooks", changes="zookeeper"), "--mode", "apply")
+    assert (done.result.exit_code, done.endings) == (status, [ending])
+    assert verify(done.directory).verdict == "intact"
 
 
 @pytest.mark.usefixtures("no_kernels")
