@@ -272,15 +272,18 @@ class _Rollout:
             history.extend(entry for entry in entries.read() if alone or entry.get("chapter") == notebook.number)
             chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
             if not chapter.finished:
-                self._conclude(chapter, nb.metadata.papermill.get("stopped", reason))
+                self._conclude(chapter, nb.metadata.papermill.get("stopped", reason), is_cut=reason is not None)
             _insert_banner(nb, chapter, self.prepared.scopes[notebook].selection())
             files.replace(output, serialize(nb))
         return chapter.outcome
 
-    def _conclude(self, chapter: ChapterHistory, stopped: str | None) -> None:
-        """Record the end of a chapter whose kernel did not do so."""
+    def _conclude(self, chapter: ChapterHistory, stopped: str | None, *, is_cut: bool) -> None:
+        """Record the end of a chapter whose kernel did not do so.
+
+        `is_cut`: its last cell did not end, so the files of a failed section may not have been taken back.
+        """
         chapter.conclude()
-        if self.request.mode is not Mode.APPLY:  # a failed section does not end a notebook in these modes
+        if is_cut or self.request.mode is not Mode.APPLY:  # a failed section does not end a notebook in other modes
             chapter.outcome = Outcome.DIED
         if chapter.outcome is Outcome.DIED:
             chapter.reason = stopped or "the notebook ended without the cell that finishes the chapter"

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import nbformat
 import pytest
 from click.testing import CliRunner
+from nbclient.exceptions import DeadKernelError
 
 from runbook.cli import main
 from runbook.errors import LockHeld, RecordError
@@ -200,11 +201,15 @@ def invoke(notebooks: Path, *options: str) -> Rollout:
 
 @pytest.mark.usefixtures("no_kernels")
 @pytest.mark.parametrize(
-    ("has_ended", "status", "ending"),
-    [(True, 1, ("failed", "disk full")), (False, 4, ("died", "section 0.1: stopped"))],
+    ("case", "status", "ending"),
+    [
+        ("section fails", 1, ("failed", "disk full")),
+        ("section is interrupted", 4, ("died", "section 0.1: stopped")),
+        ("kernel dies after the failure", 4, ("died", "stopped")),
+    ],
 )
-def test_files_that_are_taken_back_do_not_hide_how_the_last_section_ended(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_ended: bool, status: int, ending: tuple[str, str]
+def test_files_that_are_taken_back_do_not_hide_how_a_chapter_ended(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, case: str, status: int, ending: tuple[str, str]
 ) -> None:
     def execute(nb: nbformat.NotebookNode, name: str, output: str, kernel: Mock, **_: Any) -> None:
         place = {"chapter": "0", "section": None}
@@ -212,10 +217,12 @@ def test_files_that_are_taken_back_do_not_hide_how_the_last_section_ended(
         records.write(
             Path(kernel.environment["RUNBOOK_RECORD"]),
             {"event": "chapter_started", **place, "title": "Practice", "mode": "apply"},
-            *([started, finished] if has_ended else [started]),
+            *([started] if case == "section is interrupted" else [started, finished]),
             {**place, **records.step("node1", "rollback of /etc/conf", "changed")},
         )
         nb.metadata.papermill["stopped"] = "stopped"
+        if case == "kernel dies after the failure":
+            raise DeadKernelError("Kernel died")
 
     monkeypatch.setattr(engine.RunbookEngine, "execute_notebook", execute)
     done = invoke(needing(tmp_path / "notebooks", changes="zookeeper"), "--mode", "apply")
