@@ -115,18 +115,19 @@ def test_a_wrong_password_is_tried_once(lab: Lab, ask: Ask, make_site: MakeSite,
     node, wrong = lab.nodes[0], tmp_path / "wrong"
     wrong.write_text("not-the-password")
     wrong.chmod(0o600)
-    log = "journalctl -q -o cat --no-pager _COMM=sudo | grep 'incorrect password attempt' || true"
+    log = "journalctl -q -o cat --no-pager _COMM=sudo | grep 'pam_unix(sudo:auth)' || true"
     before = ask(node, log).splitlines()
     site = make_site(node1={"user": "operator", "become": "sudo", "become_password": f"file:{wrong}"})
     session = SshSession(node.name, Login.of(site.hosts[0]))
     try:
-        with pytest.raises(BecomeFailed, match="1 incorrect password attempt") as refused:
-            session.execute([Piece("0", f"mkdir {PLACE}\n" * 100)], time.monotonic() + 300)
+        for cause in ("Sorry, try again", "not sent again"):
+            with pytest.raises(BecomeFailed, match=cause) as refused:
+                session.execute([Piece("0", f"mkdir {PLACE}\n" * 100)], time.monotonic() + 300)
     finally:
         session.close()
     assert "not-the-password" not in str(refused.value)
     attempts = wait_for(lambda: ask(node, log).splitlines()[len(before) :])
-    assert [" 1 incorrect password attempt " in attempt for attempt in attempts] == [True]
+    assert ["authentication failure" in attempt for attempt in attempts] == [True]
     assert ask(node, f"ls -d {PLACE} 2>/dev/null || true") == ""
 
 

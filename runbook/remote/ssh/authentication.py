@@ -23,8 +23,17 @@ def password_hint(login: Login) -> str:
     """Return the hint for a password that the host has refused."""
     return (
         f"check the password in {login.password}, and on the host PermitRootLogin and the account "
-        f"(`faillock --user {login.user}`, `chage -l {login.user}`); a new command tries the password once more"
+        f"(`faillock --user {login.user}`, `chage -l {login.user}`); a new command tries the password once more, "
+        "and another try may lock the account"
     )
+
+
+def account_of(login: Login, transport: paramiko.Transport) -> str:
+    """Return the user and the host. A direct connection tells the IP address, which all names of a host share."""
+    if not login.is_direct:
+        return str(login)
+    address, port, *_ = transport.getpeername()
+    return f"{login.user}@{address}:{port}"
 
 
 class SecondFactor(paramiko.AuthenticationException):
@@ -139,19 +148,12 @@ class Authentication:
         else:
             send = partial(transport.auth_interactive, user, _Answers(password))
         try:
-            with passwords.attempt(self._account(transport), password, PasswordRefused):
+            with passwords.attempt(account_of(self._login, transport), password, PasswordRefused):
                 further = _sent(transport, send)
         except passwords.RefusedBefore:
             raise PasswordRefused(_NOT_SENT_AGAIN) from None
         if further:
             raise SecondFactor(further, "password")
-
-    def _account(self, transport: paramiko.Transport) -> str:
-        """Return the user and the host. A direct connection tells the IP address, which all names of a host share."""
-        if not self._login.is_direct:
-            return str(self._login)
-        address, port, *_ = transport.getpeername()
-        return f"{self._login.user}@{address}:{port}"
 
 
 class _Answers:

@@ -38,6 +38,17 @@ class Arrival(threading.Event):
         return has_arrived
 
 
+def send(channel: paramiko.Channel, text: str) -> bool:
+    """Send input, and return whether the program took all of it. If it ended early, its output names the reason."""
+    try:
+        channel.sendall(text.encode())
+    except OSError:
+        if not channel.exit_status_ready() and not channel.closed:
+            raise
+        return False
+    return True
+
+
 def end_input(channel: paramiko.Channel) -> None:
     """End the input of a channel's program. If the connection is lost, reading the output will report that."""
     with _or_disconnect(channel):

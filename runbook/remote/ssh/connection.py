@@ -146,7 +146,7 @@ def _not_open(login: Login, known: KnownKeys, transport: Transport | None, error
         )
     cause, hint = _refusal(login, transport, error)
     message = f"{login} refused the login: {cause or reason}"
-    if banner := transport.get_banner():
+    if banner := getattr(transport.auth_handler, "banner", None):  # `get_banner` has none after a disconnect
         message += f"; it printed: {banner.decode('utf-8', 'backslashreplace').strip()}"
     return AuthenticationRefused(message, hint)
 

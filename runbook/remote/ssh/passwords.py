@@ -1,4 +1,4 @@
-"""Remember which hosts have refused a password, so that one command does not lock an account with it.
+"""Remember where sshd or sudo has refused a password, so that one command does not lock an account with it.
 
 pam_faillock locks an account after three failures by default. A command logs in from many threads, and from a kernel
 for each chapter. So the memory is a private directory, with one file for each login. The name of a file is an HMAC

@@ -7,7 +7,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -24,7 +24,8 @@ from runbook.errors import (
 )
 from runbook.events import emit_progress
 from runbook.remote import trace
-from runbook.remote.ssh import channels, time_limits
+from runbook.remote.ssh import channels, passwords, sudo, time_limits
+from runbook.remote.ssh.authentication import account_of
 from runbook.remote.ssh.connection import Gateway, connect, reason_of
 from runbook.remote.ssh.heartbeat import BEAT, Watchdog
 from runbook.remote.ssh.login import Login
@@ -224,7 +225,7 @@ class SshSession:
                 watchdog.renew()
                 emit_progress("the script makes progress", host=self.name)
 
-            status = self._converse(self._channel(watchdog), script, reader, on_beat)
+            status = self._converse(watchdog, script, reader, on_beat)
         transcript = reader.close()
         if not transcript.done or transcript.broken or transcript.lacking(pieces):
             raise self.broken_off(status, transcript)
@@ -233,12 +234,12 @@ class SshSession:
     def start(self, script: str, deadline: float) -> paramiko.Channel:
         """Start /bin/sh as root, send it `script`, and return the channel, which the caller reads and closes.
 
-        Its standard input stays open. Other calls do not wait for it. Raises HostUnreachable or one of its subclasses.
+        Its standard input stays open. Other calls do not wait for it. Raises BecomeFailed, and HostUnreachable.
         """
         with self._limited(deadline, TranscriptReader("")) as watchdog:
             channel = self._channel(watchdog)
             try:
-                self._send_script(channel, script)
+                self._send_script(channel, script, watchdog)
             except BaseException:
                 channels.close(channel)
                 raise
@@ -291,41 +292,71 @@ class SshSession:
         except paramiko.ChannelException as error:
             raise self._no_shell(f"sshd opened no session ({error.text})") from error
 
-    def _converse(
-        self, channel: paramiko.Channel, script: str, reader: TranscriptReader, on_beat: Callable[[], None]
-    ) -> int:
-        """Send the script, read its output, and return its exit status.
-
-        Raises EOFError if the channel closed before the exit status and all of the output had arrived.
-        """
+    def _converse(self, watchdog: Watchdog, script: str, reader: TranscriptReader, on_beat: Callable[[], None]) -> int:
+        """Send the script, read its output, and return its exit status. Raises what `_read_to_end` does."""
+        channel = self._channel(watchdog)
         try:
-            if self._send_script(channel, script):
+            if self._send_script(channel, script, watchdog):
                 channel.shutdown_write()
-            _drain(channel, reader, on_beat)
-            if not channel.exit_status_ready() or (status := channel.recv_exit_status()) == -1:
-                raise EOFError("it ended without an exit status")
-            # sshd may send the exit status before the last of the output.
-            if channel.closed and not channel.eof_received and not reader.done:
-                raise EOFError("it ended before all of the output had arrived")
-            return status & 0xFF
+            return _read_to_end(channel, reader, on_beat)
         finally:
             channels.close(channel)
 
-    def _send_script(self, channel: paramiko.Channel, script: str) -> bool:
+    def _send_script(self, channel: paramiko.Channel, script: str, watchdog: Watchdog) -> bool:
         """Start the shell, and return whether it took all of the script."""
-        if self.login.become:
-            password = self.login.become_password().reveal() if self.login.become_password else ""
-            self._start(channel, SUDO)
-            script = f"{password}\n{script}"
-        else:
+        if not self.login.become:
             self._start(channel, "/bin/sh -s")
-        try:
-            channel.sendall(script.encode())
-        except OSError:
-            if not channel.exit_status_ready() and not channel.closed:
-                raise
-            return False  # the program ended early (sudo refused); its output names the reason
-        return True
+            return channels.send(channel, script)
+        password = self.login.become_password().reveal() if self.login.become_password else ""
+        self._start(channel, SUDO)
+        if password:
+            self._answer_sudo(channel, password, watchdog)
+        return channels.send(channel, f"\n{script}")
+
+    def _answer_sudo(self, channel: paramiko.Channel, password: str, watchdog: Watchdog) -> None:
+        """Give sudo the password if it needs one, unless it has refused it in this command. Raises BecomeFailed."""
+        prompt = sudo.SudoPrompt(channel)
+        if prompt.offer_password():
+            try:
+                self._try_password(channel, prompt, password, watchdog)
+            except passwords.RefusedBefore:
+                cause = "it did not accept the password, which is not sent again"
+                raise self._sudo_refused(cause, sudo.wrong_password_hint(self.login)) from None
+            except sudo.WrongPassword as error:
+                raise self._sudo_refused(str(error), sudo.wrong_password_hint(self.login)) from None
+            if not prompt.is_granted:
+                raise self._sudo_refused(prompt.output, sudo_hint(self.login, prompt.output))
+        elif not prompt.is_granted:
+            reader = TranscriptReader(new_marker())
+            reader.feed("err", prompt.output)
+            raise self.broken_off(_read_to_end(channel, reader), reader.close())
+
+    def _try_password(
+        self, channel: paramiko.Channel, prompt: sudo.SudoPrompt, password: str, watchdog: Watchdog
+    ) -> None:
+        """Send the password while all other tries for this account wait. Raises WrongPassword and RefusedBefore."""
+        account = f"sudo of {account_of(self.login, self._transport)}"
+        with ExitStack() as stack:
+            with watchdog.paused():
+                stack.enter_context(passwords.attempt(account, password, sudo.WrongPassword))
+            prompt.send_password(password)
+            if prompt.is_granted:
+                return
+            if prompt.asks_again:
+                self._kill_sudo(prompt.pid)
+                raise sudo.WrongPassword(f"it did not accept the password ({prompt.output or 'no message'})")
+            _read_to_end(channel, TranscriptReader(new_marker()))  # a lost connection is no refusal
+            if not sudo.spares_password(prompt.output):
+                raise sudo.WrongPassword(prompt.output)
+
+    def _kill_sudo(self, pid: int) -> None:
+        """End the sudo that waits at its second prompt, where PAM would count the end of input as a second failure.
+
+        sudo handles any other signal like the end of input. If it cannot be killed, it ends with its channel.
+        """
+        with suppress(*channels.BROKEN), self._transport.open_session(timeout=CONNECT_TIMEOUT) as channel:
+            channel.exec_command(f"kill -9 {pid}")
+            channel.recv_exit_status()
 
     def _start(self, channel: paramiko.Channel, command: str) -> None:
         """Start a command. Raises LoginShellFailed if sshd refuses to run one for this login."""
@@ -413,9 +444,8 @@ class SshSession:
                 "wait until it ends, or find out on the host what it waits for (ps -ef --forest), then run again",
             )
         if transcript.pid is None:
-            if self.login.become and (status == SUDO_REFUSED or re.search(r"\bsudo\b|Sorry, user", noise)):
-                hint = sudo_hint(self.login, noise)
-                return BecomeFailed(f"{self.name}: sudo refused {self.login.user}: {noise}", hint)
+            if self.login.become and (status == SUDO_REFUSED or sudo.is_of_sudo(noise)):
+                return self._sudo_refused(noise, sudo_hint(self.login, noise))
             return self._no_shell(f"the login's command ended with exit status {status}", noise)
         if transcript.frames and status > 128 and not transcript.broken:
             return self._lost(f"the script's shell was ended by signal {status & 127}", transcript)
@@ -432,6 +462,9 @@ class SshSession:
             "nothing ended it (ulimit, out of memory: dmesg)",
             transcript,
         )
+
+    def _sudo_refused(self, cause: str, hint: str) -> BecomeFailed:
+        return BecomeFailed(f"{self.name}: sudo refused {self.login.user}: {mask(cause)}", hint)
 
     def _no_shell(self, cause: str, output: str = "") -> LoginShellFailed:
         """Return the error for a login that sshd accepted without starting `/bin/sh -s`."""
@@ -460,6 +493,22 @@ class SshSession:
 def _subject(pieces: Iterable[Piece]) -> str:
     """Return what an execution is for. Its scripts are not quoted, because they may hold secrets."""
     return "; ".join(dict.fromkeys(piece.subject for piece in pieces if piece.subject)) or "run a script"
+
+
+def _read_to_end(
+    channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None] = lambda: None
+) -> int:
+    """Read the output of a program, and return its exit status.
+
+    Raises EOFError if the channel closed before the exit status and all of the output had arrived.
+    """
+    _drain(channel, reader, on_beat)
+    if not channel.exit_status_ready() or (status := channel.recv_exit_status()) == -1:
+        raise EOFError("it ended without an exit status")
+    # sshd may send the exit status before the last of the output.
+    if channel.closed and not channel.eof_received and not reader.done:
+        raise EOFError("it ended before all of the output had arrived")
+    return status & 0xFF
 
 
 def _drain(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:

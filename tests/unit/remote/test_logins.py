@@ -255,9 +255,10 @@ def test_the_banner_of_a_refusal_is_shown(server: SshServer, session: SshSession
 
 def test_an_sshd_that_ends_the_connection_during_the_login_is_named(server: SshServer, session: SshSession) -> None:
     """OpenSSH does so if PAM denies an expired account ('Access denied by PAM account configuration')."""
-    server.faults.end_logins = True
+    server.faults.end_logins, server.faults.banner = True, "Your account has expired\n"
     with pytest.raises(AuthenticationRefused, match="its sshd ended the connection during the auth") as refused:
         ask(session, ":")
+    assert "it printed: Your account has expired" in refused.value.message
     assert "chage -l root" in str(refused.value.hint)
     assert server.connections == 1
 

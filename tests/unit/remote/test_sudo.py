@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from runbook.errors import BecomeFailed
+from runbook._util.concurrency import run_concurrently
+from runbook.errors import BecomeFailed, LoginShellFailed
+from runbook.remote.ssh import passwords
 from runbook.remote.ssh.session import ConnectionLost
 from runbook.remote.ssh.shell import Piece
+from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.remote.ssh.sudo import SUDO
+from runbook.secrets import mask
 from tests.support.hosts.loopback import Fleet, ask, soon
 from tests.support.hosts.ssh_server import Faults, SshServer
 
@@ -20,13 +26,17 @@ if [ -e "$HOME/requiretty" ] && ! (: </dev/tty) 2>/dev/null; then
   echo 'sudo: sorry, you must have a tty to run sudo' >&2; exit 1
 fi
 [ ! -e "$HOME/refuses" ] || { cat "$HOME/refuses" >&2; exit 1; }
-case "$*" in
-*-n*) [ -e "$HOME/nopasswd" ] || { echo 'sudo: a password is required' >&2; exit 1; };;
-*-S*) echo asked >> "$HOME/asked"
-      IFS= read -r given
-      [ "$given" = "$(cat "$HOME/password")" ] || { echo 'sudo: 1 incorrect password attempt' >&2; exit 1; };;
-esac
-while :; do case $1 in -n|-k|-S) shift;; -p) shift 2;; -v) exit 0;; *) break;; esac; done
+while :; do case $1 in -n) quiet=yes; shift;; -k|-S) shift;; -p) prompt=$2; shift 2;; *) break;; esac; done
+if [ -n "$quiet" ]; then
+  [ -e "$HOME/nopasswd" ] || { echo 'sudo: a password is required' >&2; exit 1; }
+elif [ ! -e "$HOME/needs-no-prompt" ]; then
+  until printf %s "$prompt" >&2; IFS= read -r given; [ "$given" = "$(cat "$HOME/password")" ]; do
+    echo "${given:-end of input}" >> "$HOME/failures"  # as pam_faillock counts them
+    [ -n "$given" ] && [ ! -e "$HOME/one-try" ] || { echo 'sudo: 1 incorrect password attempt' >&2; exit 1; }
+    echo 'Sorry, try again.' >&2
+  done
+fi
+[ ! -e "$HOME/forbids" ] || { cat "$HOME/forbids" >&2; exit 1; }
 SUDOED=yes exec "$@"
 """
 PASSWORD = {"become": "sudo", "become_password": "env:BECOME"}
@@ -34,11 +44,26 @@ WITH_AND_WITHOUT = pytest.mark.parametrize("ssh", [{"become": "sudo"}, PASSWORD]
 
 
 @pytest.fixture
-def sudo(server: SshServer, monkeypatch: pytest.MonkeyPatch) -> SshServer:
+def sudo(server: SshServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[SshServer]:
     server.program("sudo", DOUBLE)
     (server.home / "password").write_text("it's \\secret $(x)")
     monkeypatch.setenv("BECOME", "it's \\secret $(x)")
-    return server
+    with passwords.one_command():
+        yield server
+
+
+def failures(server: SshServer) -> list[str]:
+    """Return what PAM has counted, once no sudo runs."""
+    for child in server.children:
+        child.wait(10)
+    path = server.home / "failures"
+    return path.read_text().splitlines() if path.exists() else []
+
+
+def refusal(fleet: Fleet) -> BecomeFailed:
+    with fleet.session(**PASSWORD) as session, pytest.raises(BecomeFailed) as refused:
+        session.execute([Piece("0", "touch made\n" * 1000)], soon())
+    return refused.value
 
 
 @pytest.fixture
@@ -60,7 +85,7 @@ def test_sudo_that_requires_no_password_gets_none(fleet: Fleet, sudo: SshServer,
     with fleet.session(**ssh) as session:
         transcript = session.execute([Piece("0", "echo $SUDOED; cat")], soon())
     assert (transcript.frames["0"].out, transcript.noise) == ("yes\n", "")
-    assert not (sudo.home / "asked").exists()
+    assert failures(sudo) == []
 
 
 @WITH_AND_WITHOUT
@@ -98,18 +123,63 @@ def test_a_script_in_the_terminal_ends_with_its_connection(fleet: Fleet, require
     assert not (requiretty.home / "b").exists()
 
 
-@pytest.mark.parametrize("terminal", [False, True])
-def test_a_wrong_password_is_tried_once(fleet: Fleet, sudo: SshServer, terminal: bool) -> None:
-    if terminal:
-        (sudo.home / "requiretty").touch()
-    (sudo.home / "password").write_text("another")
-    message = "sudo refused root: sudo: 1 incorrect password attempt"
-    with fleet.session(**PASSWORD) as session, pytest.raises(BecomeFailed, match=message) as refused:
-        session.execute([Piece("0", "touch made\n" * 1000)], soon())
-    assert (sudo.home / "asked").read_text() == "asked\n"  # and no line of the script was taken for a password
+@pytest.mark.parametrize("policy", ["default", "requiretty", "one-try"])
+def test_a_wrong_password_costs_all_threads_and_streams_one_failure(
+    fleet: Fleet, sudo: SshServer, monkeypatch: pytest.MonkeyPatch, policy: str
+) -> None:
+    (sudo.home / policy).touch()
+    monkeypatch.setenv("BECOME", "mistyped")
+    errors = run_concurrently(lambda _: refusal(fleet), range(4))
+    with fleet.session(**PASSWORD) as session:
+        with pytest.raises(BecomeFailed, match="not sent again"):
+            list(read_stream(session, "touch made", "read"))
+        with pytest.raises(BecomeFailed, match="not sent again"):
+            write_stream(session, "touch made", [b"data"], "write")
+    assert failures(sudo) == ["mistyped"]
     assert not (sudo.home / "made").exists()
-    assert "secret" not in str(refused.value)
-    assert "ssh.become_password" in str(refused.value.hint)
+    assert sum("not sent again" in error.message for error in errors) == 3
+    for error in errors:
+        assert "mistyped" not in str(error)
+        assert "runbook-sudo" not in str(error)
+        assert re.search(r"ssh\.become_password.*may lock the account", str(error.hint))
+        assert mask(str(error)) == str(error)
+
+
+def test_a_corrected_password_works_in_the_same_session(
+    fleet: Fleet, sudo: SshServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with fleet.session(**PASSWORD) as session:
+        with monkeypatch.context() as patch:
+            patch.setenv("BECOME", "mistyped")
+            with pytest.raises(BecomeFailed):
+                ask(session, ":")
+        assert ask(session, "echo $SUDOED").out == "yes\n"
+
+
+def test_a_password_that_was_changed_during_the_command_is_refused_once(fleet: Fleet, sudo: SshServer) -> None:
+    with fleet.session(**PASSWORD) as session:
+        ask(session, ":")
+    (sudo.home / "password").write_text("another")
+    run_concurrently(lambda _: refusal(fleet), range(4))
+    assert failures(sudo) == [os.environ["BECOME"]]
+
+
+def test_a_password_that_sudo_does_not_read_is_not_executed(
+    fleet: Fleet, sudo: SshServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """PAM may accept the user in another way, such as by ssh-agent."""
+    (sudo.home / "needs-no-prompt").touch()
+    monkeypatch.setenv("BECOME", "touch made")
+    with fleet.session(**PASSWORD) as session:
+        assert ask(session, "echo $SUDOED").out == "yes\n"
+    assert not (sudo.home / "made").exists()
+
+
+@WITH_AND_WITHOUT
+def test_a_login_text_that_mentions_sudo_is_no_refusal(fleet: Fleet, sudo: SshServer, ssh: dict[str, str]) -> None:
+    sudo.faults.login_shell = "echo 'Use of sudo is logged.'; echo 'This account is not available.' >&2; exit 1"
+    with fleet.session(**ssh) as session, pytest.raises(LoginShellFailed, match=r"logged\.\nThis account is not"):
+        ask(session, ":")
 
 
 @WITH_AND_WITHOUT
@@ -134,18 +204,19 @@ def test_the_message_of_sudo_is_shown(fleet: Fleet, sudo: SshServer, ssh: dict[s
 
 
 def test_sudo_that_accepts_the_password_but_not_the_command_is_named(fleet: Fleet, sudo: SshServer) -> None:
-    """sudo asks first (`-v`), and compares the command with its rules only when it runs it."""
     message = "Sorry, user root is not allowed to execute '/bin/sh -s' as root on node1."
-    sudo.program("sudo", f"""case "$*" in (*-n*|*-v*) ;; (*) echo "{message}" >&2; exit 1;; esac\n{DOUBLE}""")
-    with fleet.session(**PASSWORD) as session, pytest.raises(BecomeFailed, match=message):
-        ask(session, ":")
+    (sudo.home / "forbids").write_text(f"{message}\n")
+    assert refusal(fleet).message == f"node1: sudo refused root: {message}"
+    (sudo.home / "forbids").unlink()
+    with fleet.session(**PASSWORD) as session:
+        assert ask(session, "echo $SUDOED").out == "yes\n"
 
 
 def test_a_password_that_is_not_configured_is_named(fleet: Fleet, sudo: SshServer) -> None:
     message = "sudo asks for a password, and none is configured"
     with fleet.session(become="sudo") as session, pytest.raises(BecomeFailed, match=message):
         ask(session, ":")
-    assert not (sudo.home / "asked").exists()
+    assert failures(sudo) == []
 
 
 @pytest.mark.parametrize(
