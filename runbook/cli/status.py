@@ -49,7 +49,8 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
         _print_parts(result)
         for line in _explanation(result):
             echo(redact(line))
-        click.echo(f"{result.site}: {result.state}")
+        limit = " (no host could be read)" if result.no_host_read else ""
+        click.echo(f"{result.site}: {result.state}{limit}")
     ctx.exit(result.exit_status)
 
 
@@ -61,6 +62,7 @@ def _as_data(result: ClusterStatus) -> dict[str, Any]:
         "site": result.site,
         "parts": [asdict(part) for part in result.parts],
         "not_seen": result.not_seen,
+        "no_host_read": result.no_host_read,
         **(result.diagnosis or Diagnosis()).as_data(),
         "comparisons": [asdict(comparison) for comparison in result.comparisons],
     }

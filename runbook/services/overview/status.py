@@ -44,6 +44,7 @@ class ClusterStatus:
 
     not_seen: what could not be read on the hosts, each with its reason. That does not affect `state`.
     diagnosis, comparisons: the causes of a trouble, and the differences from the parameters, if these were sought.
+    no_host_read: reading failed on every host on which it was tried.
     """
 
     site: str
@@ -51,6 +52,7 @@ class ClusterStatus:
     diagnosis: Diagnosis | None = None
     not_seen: tuple[str, ...] = ()
     comparisons: tuple[Comparison, ...] = ()
+    no_host_read: bool = False
 
     @classmethod
     def ask(cls, site: Site, *, explain: bool = False, compare: bool = True, is_awaited: bool = False) -> ClusterStatus:
@@ -107,7 +109,8 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
         answers = run_concurrently(parts_of, [*asks, ask_mysql])
         vitals = reading.result()
     parts = vitals.added_to([part for parts in answers for part in parts])
-    return ClusterStatus(site.name, parts, not_seen=tuple(vitals.not_seen))
+    no_host_read = bool(vitals.failed) and not vitals.read
+    return ClusterStatus(site.name, parts, not_seen=tuple(vitals.not_seen), no_host_read=no_host_read)
 
 
 def _are_well(parts: Iterable[PartStatus]) -> bool:

@@ -15,7 +15,7 @@ from runbook._util.wording import first, plural
 from runbook.causes import ClusterReading
 from runbook.causes.areas import only_runs_tasks
 from runbook.causes.diagnosis import WORKERS_EXAMINED
-from runbook.errors import RunbookError
+from runbook.errors import AuthenticationRefused, BecomeFailed, RunbookError
 from runbook.facts import FactUnknown
 from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
@@ -36,12 +36,14 @@ class Vitals:
     """What the vital rules found: the `faults` by row, the hosts that were `read`, and why something was `not_seen`.
 
     `unfinished` describes the changes that a run has left open on these hosts, and their damaged notes.
+    `failed` names the hosts that could not be read.
     """
 
     faults: Mapping[str, Sequence[Finding]]
     read: Sequence[str]
     not_seen: Sequence[str]
     unfinished: Sequence[str] = ()
+    failed: Sequence[str] = ()
 
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
@@ -69,7 +71,7 @@ class Vitals:
                 unfinished += _unfinished(cluster, name)
             except FactUnknown as error:
                 not_seen.append(f"unfinished changes of {name}: {mask(error.cause)}")
-        return cls(faults, read, not_seen, unfinished)
+        return cls(faults, read, not_seen, unfinished, list(failures))
 
     def added_to(self, parts: Sequence[PartStatus]) -> tuple[PartStatus, ...]:
         """Return the rows of the services with their faults, and one for the hosts if any was read.
@@ -114,6 +116,8 @@ def _failed_login(cluster: ClusterReading, name: str) -> str:
     """Return why a host cannot be read; empty if it can."""
     try:
         cluster.host(name).need(Uname())
+    except (AuthenticationRefused, BecomeFailed) as error:  # the hint warns before another try locks the account
+        return mask("; ".join(filter(None, (error.message, error.hint))))
     except RunbookError as error:
         return mask(error.message)
     return ""

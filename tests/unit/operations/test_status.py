@@ -238,7 +238,8 @@ def test_the_command_reports_what_does_not_answer_and_leaves_no_record(working_d
         Path("site.yml").write_text(json.dumps(parameters))
         text, data = (CliRunner().invoke(main, ["status", "site.yml", *more]) for more in ([], ["--json"]))
     assert (text.exit_code, data.exit_code) == (1, 1)
-    assert text.output.splitlines()[-1] == "test: problem"
+    assert text.output.splitlines()[-1] == "test: problem (no host could be read)"
+    assert json.loads(data.output)["no_host_read"] is True
     assert "1 app, 1 of 1 task" in text.output
     states = {part["part"]: part["state"] for part in json.loads(data.output)["parts"]}
     assert states == {"ZooKeeper": "problem", "masters": "problem", "Marathon": "unknown", "apps": "ok"}

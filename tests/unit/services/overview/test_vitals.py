@@ -7,6 +7,7 @@ import pytest
 
 from runbook.errors import (
     AuthenticationRefused,
+    BecomeFailed,
     EndpointTimeout,
     EndpointUnreachable,
     HostUnreachable,
@@ -136,6 +137,12 @@ def test_a_host_that_cannot_be_read_is_named_and_changes_no_verdict(error):
     vitals = vitals_of(Unknown("", error))
     assert ClusterStatus("x", vitals.added_to([WELL])).exit_status == 0
     assert error.message in vitals.not_seen[0]
+
+
+def test_a_refused_password_is_named_with_its_warning():
+    vitals = vitals_of(machine(), Unknown("", BecomeFailed("sudo refused", "another try may lock the account")))
+    assert (vitals.read, vitals.failed) == (["node1"], ["node2"])
+    assert vitals.not_seen[0].endswith("sudo refused; another try may lock the account")
 
 
 def test_the_many_workers_of_a_large_cluster_are_named_as_not_seen():
