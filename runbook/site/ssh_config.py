@@ -124,6 +124,12 @@ class Options:
         return self.given_port or port_number(self.word("port", "22"))
 
     @property
+    def connect_timeout(self) -> int | None:
+        """The seconds of ConnectTimeout; None without a limit. `none` leaves it unset, so a later line counts."""
+        values = (directive.words[0] for directive in self.directives.get("connecttimeout", ()))
+        return next((seconds_of(value) for value in values if value != "none"), None) or None
+
+    @property
     def proxy(self) -> Directive | None:
         """The ProxyJump or ProxyCommand that applies: whichever came first.
 
@@ -331,10 +337,14 @@ def shell() -> str:
 
 
 def seconds_of(text: str) -> int | None:
-    """Return the seconds of a time such as `90` or `1m30s`; None if it is none. Source: convtime in misc.c."""
-    if not re.fullmatch(r"\+?(?:[0-9]{1,10}(?![0-9])[smhdw]?)+", text.lower()):
+    """Return the whole seconds of a time such as `90`, `1m30s` or `1.5s`; None if it is none.
+
+    Source: convtime in misc.c. Since OpenSSH 10.3 the seconds may have a fraction, which it drops.
+    """
+    whole = re.sub(r"(?<![0-9.])([0-9]*)\.[0-9]+(?=s|$)", lambda number: number[1] or "0", text.lower())
+    if not re.fullmatch(r"\+?(?:[0-9]{1,10}(?![0-9])[smhdw]?)+", whole):
         return None
-    seconds = sum(int(number) * _UNITS[unit] for number, unit in re.findall("([0-9]+)([smhdw]?)", text.lower()))
+    seconds = sum(int(number) * _UNITS[unit] for number, unit in re.findall("([0-9]+)([smhdw]?)", whole))
     return seconds if seconds < 2**31 else None
 
 

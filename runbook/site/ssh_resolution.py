@@ -10,7 +10,7 @@ from pathlib import Path
 
 from runbook.errors import ParameterError
 from runbook.site.schema import GatewayParameters, HostParameters, SshParameters
-from runbook.site.ssh_config import Directive, Options, SshConfig, port_number, seconds_of
+from runbook.site.ssh_config import Directive, Options, SshConfig, port_number
 from runbook.site.ssh_keywords import OTHER_TRUST
 from runbook.site.ssh_route import ProxyCommand, Route
 from runbook.site.yaml_source import ParameterFile
@@ -80,7 +80,7 @@ class _Resolver:
             agent=_agent(options),
             host_key_alias=options.word("hostkeyalias").lower() or None,
             other_trust=_other_trust(options),
-            connect_timeout=seconds_of(options.word("connecttimeout")) or None,
+            connect_timeout=options.connect_timeout,
         )
 
     def _proxied(self, route: Route, options: Options, depth: int) -> Route:

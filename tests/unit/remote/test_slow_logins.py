@@ -75,14 +75,22 @@ def test_a_login_that_never_ends_is_no_refusal_and_names_dns(fleet, monkeypatch)
     assert fleet["node1"].connections == 1
 
 
-@pytest.mark.parametrize(("text", "seconds"), [("60", 60), ("1m30s", 90), ("2M", 120), ("none", None), ("0", None)])
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [
+        *(("60", 60), ("1m30s", 90), ("2M", 120), ("none", None), ("0", None)),
+        *(("2.5", 2), ("1m1.9s", 61), (".5", None)),
+        *(("none\nConnectTimeout 7", 7), ("0\nConnectTimeout 7", None)),
+    ],
+)
 def test_connect_timeout_is_read_as_by_ssh(fleet, text, seconds):
     assert Login.of(configured(fleet, f"ConnectTimeout {text}\n").hosts[0]).connect_timeout == seconds
 
 
-def test_a_connect_timeout_that_is_no_time_is_refused_with_its_line(fleet):
-    with pytest.raises(ParameterError, match=r"config:2: ConnectTimeout: 'soon' is not a time"):
-        configured(fleet, "Host *\n ConnectTimeout soon\n")
+@pytest.mark.parametrize("text", ["soon", "1.5m", "1.", "1.2.3"])
+def test_a_connect_timeout_that_is_no_time_is_refused_with_its_line(fleet, text):
+    with pytest.raises(ParameterError, match=rf"config:2: ConnectTimeout: '{text}' is not a time"):
+        configured(fleet, f"Host *\n ConnectTimeout {text}\n")
 
 
 @pytest.mark.parametrize(("configured_seconds", "limits"), [(5, (5, 60)), (90, (90, 90))])
