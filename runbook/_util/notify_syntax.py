@@ -28,3 +28,9 @@ def split(notify: str) -> list[str]:
     if not words:
         raise ValueError("the command is empty")
     return words
+
+
+def lacks_mailto(notify: str) -> bool:
+    """Return whether a text that would be run as a command consists of mail addresses."""
+    words = notify.replace(",", " ").split()
+    return bool(words) and "@" in words[0] and all(map(_ADDRESS.fullmatch, words))

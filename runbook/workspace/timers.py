@@ -174,6 +174,8 @@ def objection_to_notify(command: str, directory: Path) -> tuple[str, str] | None
     hint = "name an executable file by its absolute path"
     if command.startswith(notify_syntax.MAILTO):
         hint = "install a mail system such as postfix or msmtp-mta, or name another program"
+    elif notify_syntax.lacks_mailto(command):
+        hint = notify_syntax.HINT
     elif own := shutil.which(os.path.expanduser(program)):
         hint = f"write {os.path.abspath(own)}: a timer has neither your PATH nor a shell"
     return f"a timer cannot run {program}, so no alarm would be sent", hint

@@ -109,6 +109,17 @@ def test_an_empty_notification_is_none() -> None:
     assert not load("notify: ''").notify
 
 
+@pytest.mark.parametrize("value", ["ops@example.org", "a@example.org, b@example.org"])
+def test_an_address_without_mailto_is_a_warning(value: str) -> None:
+    (warning,) = load(f"notify: {value}").without_effect()
+    assert (warning.field, warning.message) == ("notify", "an address is run as a command, so no alarm is sent")
+
+
+@pytest.mark.parametrize("value", ["mailto:ops@example.org", "tell ops@example.org", "/opt/a@2/tell", "tell"])
+def test_a_command_or_mailto_is_no_warning(value: str) -> None:
+    assert load(f"notify: {value}").without_effect() == []
+
+
 def test_a_mistyped_recipient_is_a_warning() -> None:
     (warning,) = load("backups: {recipients: [age1qqqq, keys.txt]}").without_effect()
     assert (warning.field, warning.message) == ("backups.recipients[0]", "not a public key, so backups fail")
