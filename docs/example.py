@@ -18,7 +18,7 @@ from tempfile import mkdtemp
 
 import rehearsal
 from rehearsal.directory import LabDirectory
-from runbook.records import record
+from runbook.records import index, record
 from runbook.records.verification import verify
 from runbook.rollout.notebooks import notebooks_in
 
@@ -104,6 +104,7 @@ def publish(directory: Path, example: Path = EXAMPLE) -> None:
     if example.exists():
         shutil.rmtree(example)
     shutil.copytree(directory, example / directory.name)
+    index.write(example)  # the report links to it
     (example / "README.md").write_text(page(directory), encoding="utf-8")
 
 

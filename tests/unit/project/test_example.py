@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -48,6 +49,16 @@ def test_example_is_a_whole_first_rollout_without_traces_of_a_machine() -> None:
     assert (summary["mode"], summary["outcome"], summary["scope"]["whole"]) == ("apply", "changed", True)
     assert (summary["site"], summary["operator"], summary["previous"]) == ("lab", f"root@{example.MACHINE}", None)
     assert (EXAMPLE / "README.md").read_text(encoding="utf-8") == example.page(directory)
+
+
+def test_the_pages_of_the_example_link_to_files_that_exist() -> None:
+    links = [
+        page.parent / link
+        for page in EXAMPLE.rglob("*.html")
+        for link in re.findall(r'href="([\w./-]+\.html)', page.read_text(encoding="utf-8"))
+    ]
+    assert links
+    assert [link for link in links if not link.exists()] == []
 
 
 def test_no_cell_that_is_marked_as_reading_made_a_change() -> None:
@@ -104,7 +115,7 @@ def test_record_with_a_problem_does_not_replace_the_example(copy: Path) -> None:
 def test_publishing_replaces_the_former_example(copy: Path) -> None:
     Path("old/20160101T000000Z-lab-000000").mkdir(parents=True)
     example.publish(copy, Path("old"))
-    assert sorted(os.listdir("old")) == [copy.name, "README.md"]
+    assert sorted(os.listdir("old")) == [copy.name, "README.md", "index.html"]
     assert example.problems(Path("old") / copy.name) == []
 
 
