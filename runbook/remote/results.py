@@ -34,6 +34,7 @@ class StepResult:
     `uncertain`: in a plan, only the apply can tell whether the step changes anything.
     `routine`: every such run skips the step, so the terminal need not give the reason.
     `lists_tasks`: in a plan, the diff lists the tasks that its gate sums up.
+    `lacks_room`: in a plan, the new tasks do not fit on the slaves.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
     `executions`: the scripts and requests of its change. They have events of their own.
@@ -49,6 +50,7 @@ class StepResult:
     uncertain: bool = field(default=False, kw_only=True)
     routine: bool = field(default=False, kw_only=True, compare=False)
     lists_tasks: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    lacks_room: bool = field(default=False, kw_only=True, repr=False, compare=False)
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     output: str = field(default="", kw_only=True, repr=False, compare=False)
     attempted: str = field(default="", kw_only=True, repr=False, compare=False)
@@ -77,6 +79,7 @@ class StepResult:
             "machines": list(self.machines),
             "files": self.files,
             "lists_tasks": self.lists_tasks,
+            "lacks_room": self.lacks_room,
             "output": masked.output,
             "attempted": masked.attempted,
         }

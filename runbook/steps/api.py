@@ -222,7 +222,7 @@ class _Attempt(Generic[Client, State]):
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
         result = replace(result, machines=self._step.machines, executions=tuple(self._requests.executions))
         if self._mode is Mode.PLAN and self._change:
-            result = replace(result, files=_marks(self._step, self._change))
+            result = replace(result, files=_marks(self._step, self._change), lacks_room=self._change.lacks_room)
         return ApplyResult(self._step.label, self._mode, (result.record(),))
 
 

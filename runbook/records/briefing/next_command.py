@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from runbook._util.wording import first
 from runbook.outcomes import Outcome
-from runbook.records.briefing.shown import ShownRecord
+from runbook.records.briefing.shown import NAMED, ShownRecord
 from runbook.records.history import expected_gates
 from runbook.remote.modes import Mode
 from runbook.views.lines import Line
@@ -17,7 +18,12 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     if not history.options or not history.closed or history.outcome.is_failure:
         return
     has_work = any(section.worst is Outcome.WOULD_CHANGE for _, section in record.sections)
-    if history.mode is Mode.PLAN and (has_work or expected_gates(history.sections)):
+    too_large = [step["step"] for _, section in record.sections for step in section.steps if step.get("lacks_room")]
+    if too_large:
+        yield Line(f"The slaves have no room for {first(too_large, NAMED)}.", style="bold")
+        again = f"Make room or ask for less, then plan again: {record.command(Mode.PLAN)}"
+        yield Line(again, style="bold", literal=True)
+    elif history.mode is Mode.PLAN and (has_work or expected_gates(history.sections)):
         command = f"operate {history.operation} --mode apply" if history.operation else "apply"
         yield Line(f"To apply this plan: runbook {command} --plan {record.argument}", style="bold", literal=True)
     elif history.mode is Mode.VERIFY and history.outcome is Outcome.DRIFT and not history.operation:

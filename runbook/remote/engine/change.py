@@ -26,6 +26,8 @@ class Change:
     # What people see.
     summary: str
     diff: str = ""
+    lacks_room: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    """In a plan: the new tasks do not fit on the slaves, so the plan does not offer its apply."""
 
     # What the script needs.
     observed: str = ""

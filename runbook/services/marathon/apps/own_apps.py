@@ -71,7 +71,9 @@ class OwnApp(DeployedApp):
         transition = replace(transition, restarts=not only_scales(differences))
         parts = [change.summary, transition.cost]
         if self.room is not None and transition.desired is not None and transition.starts:
-            parts.append(str(self.room.take(transition.desired, current, restarts=transition.restarts)))
+            fit = self.room.take(transition.desired, current, restarts=transition.restarts)
+            parts.append(str(fit))
+            change = replace(change, lacks_room=bool(fit.lacks))
         return replace(change, summary="; ".join(parts))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:

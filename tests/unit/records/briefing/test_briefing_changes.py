@@ -116,6 +116,14 @@ def test_many_changes_are_counted_once_made_but_never_in_a_plan():
     assert len(briefing(*({**change, "status": "would change"} for change in made))) == 41
 
 
+def test_a_plan_that_does_not_fit_leads_to_a_new_plan():
+    large = step("marathon", "app /shop", "would change", "create") | {"lacks_room": True}
+    assert briefing(large, chapters="4")[-2:] == [
+        "The slaves have no room for app /shop.",
+        "Make room or ask for less, then plan again: runbook plan SITE --chapters 4",
+    ]
+
+
 def test_drift_leads_to_a_plan_of_the_same_scope():
     lines = briefing(edit(1, "1\n", "2\n"), mode="verify", outcome="drift", chapters="2", hosts=1)
     assert lines[-1] == "To plan the repair: runbook plan SITE --chapters 2"

@@ -369,6 +369,7 @@ def test_a_plan_adds_up_what_the_apps_need(cluster: Cluster) -> None:
     one, two = cluster.open("plan", {"a": app(mem=60), "b": app(mem=30, instances=2)}).own_apps()
     assert one.summary == "create; starts 1 task; fits"
     assert two.summary.endswith("DOES NOT FIT: room for 1 of 2 instances (node1: mem: 30 needed, 10 of 100 free)")
+    assert (one.lacks_room, two.lacks_room) == (False, True)
 
 
 def test_a_restart_needs_room_beside_the_old_tasks_unless_they_end_first() -> None:
