@@ -21,6 +21,7 @@ from runbook.records import record
 from runbook.remote.ssh import routes, session
 from runbook.remote.ssh.shell import Piece
 from runbook.rollout.startup import skip_iri_grammar
+from tests.support.confinement import confine_writes
 from tests.support.lint.centos7 import violations
 from tests.support.reruns import WITH_DAEMONS, refuse_unjustified
 
@@ -65,6 +66,16 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
         print(
             f"\nfailed after {report.duration:.0f} s: {report.nodeid}: {reason[:200]}", file=sys.__stdout__, flush=True
         )
+
+
+@pytest.fixture(autouse=True, scope="session")
+def root_is_confined(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> None:
+    """In a run of quick tests alone, keep root from changing this machine, on which the scripts of steps run."""
+    marks = {mark.name for item in request.session.items for mark in item.iter_markers()}
+    if os.getuid() == 0 and marks.isdisjoint({"integration", "long", "lock"}):
+        os.environ["HOME"] = str(tmp_path_factory.mktemp("home"))
+        # Python and pytest keep their caches in the checkout.
+        confine_writes(tempfile.gettempdir(), tmp_path_factory.getbasetemp(), request.config.rootpath, "/dev")
 
 
 def pytest_collection_finish() -> None:

@@ -38,10 +38,9 @@ PRESENT = [name for name, words in SHELLS.items() if shutil.which(words[0])]
 def without_foreign_processes(script: str) -> str:
     """Return a script that lists only the processes that this user may inspect.
 
-    Without root, a daemon in a container of this machine, such as a node of the lab, would count as the host's own.
+    Otherwise a daemon in a container of this machine, such as a node of the lab, would count as the host's own. In the
+    quick tests, root too may inspect only the processes of the test run (tests/support/confinement.py).
     """
-    if os.getuid() == 0:
-        return script
     inspectable = r"$(for p in /proc/[0-9]*; do [ ! -e $p/root ] || echo $p/\1; done)"
     return re.sub(r"/proc/\[0-9]\*/(cmdline|stat)\b", inspectable, script)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.hosts.local import write_program
+from tests.support.needs import needs_root
 
 ROOT = Path(__file__).parents[3]
 DROPPED = {
@@ -72,19 +73,53 @@ def test_tests_do_not_inherit_settings(tmp_path: Path, target: str) -> None:
 
 
 def test_ci_does_not_inherit_settings(tmp_path: Path) -> None:
+    write_program(tmp_path / "bin", "id", "echo 1000")
     assert received(tmp_path, ROOT / ".ci" / "run") == {*KEPT}
 
 
 def test_ci_allows_no_skip(tmp_path: Path) -> None:
+    write_program(tmp_path, "id", "echo 1000")
     write_program(tmp_path, "make", f'exec {shutil.which("make")} --dry-run -o environment MAKE=true "$@"')
     printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
     assert printed.count("/pytest -p tests.support.no_skips ") == printed.count("/pytest ") == 2
 
 
 def test_ci_uses_the_systems_python(tmp_path: Path) -> None:
+    write_program(tmp_path, "id", "echo 1000")
     write_program(tmp_path, "make", 'echo "$@"')
     printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
     assert "PYTHON=/usr/bin/python3" in printed.split()
+
+
+CI_TARGETS = """\
+quick-programs environment:
+	@mkdir -p .venv; echo installed > .venv/file
+test:
+	@echo $@ $$(id -un) $$(cat "$(CURDIR)/.venv/file") $(PYTHON) $(PYTEST_FLAGS)
+	@git ls-files --error-unmatch Makefile >/dev/null; touch left $$HOME/left; exit $$(cat status)
+test-integration:
+	@echo $@ $$(id -un)
+"""
+
+
+@needs_root
+@pytest.mark.parametrize(("status", "following"), [(0, ["test-integration root"]), (1, [])])
+def test_ci_runs_the_quick_tests_without_root(tmp_path: Path, status: int, following: list[str]) -> None:
+    clone = tmp_path / "only for root" / "clone"
+    shutil.copytree(ROOT / ".ci", clone / ".ci")
+    clone.parent.chmod(0o700)
+    for name, text in {"Makefile": CI_TARGETS, ".gitignore": ".venv\n", "status": str(status)}.items():
+        (clone / name).write_text(text)
+    for words in ("init", "add Makefile", "-c user.name=test -c user.email=test@localhost commit -m first"):
+        subprocess.run(["git", *words.split()], cwd=clone, check=True, capture_output=True)
+    environment = {"PATH": os.environ["PATH"], "HOME": str(clone.parent)}
+    done = subprocess.run(
+        ["bash", ".ci/run"], cwd=clone, env=environment, umask=0o077, capture_output=True, text=True, check=False
+    )
+    lines = [line for line in done.stdout.splitlines() if line.startswith("test")]
+    assert lines == ["test nobody installed /usr/bin/python3 -p tests.support.no_skips", *following], done.stderr
+    assert bool(done.returncode) == bool(status)
+    assert [path for path in clone.parent.rglob("*") if path.name == "left" or path.owner() != "root"] == []
 
 
 @pytest.mark.parametrize(

@@ -255,12 +255,13 @@ case $1 in
 (*) echo "$1" > "$LABELS/$(stat -c %i "$2")";;
 esac""",
     "restorecon": f"""
-for path; do :; done
+options=
+for path; do case $path in (-*) options=$options$path;; esac; done
 label=$LABELS/$(stat -c %i "$path")
 now=$(cat "$label" 2>/dev/null || echo {STAGED})
 case $now in (*:etc_t:*|*:admin_t:*) exit 0;; esac
-case $* in (*-v*) echo "restorecon reset $path context $now->{POLICY}";; esac
-case $* in (*-n*) ;; (*) echo {POLICY} > "$label";; esac""",
+case $options in (*-v*) echo "restorecon reset $path context $now->{POLICY}";; esac
+case $options in (*-n*) ;; (*) echo {POLICY} > "$label";; esac""",
 }
 
 
@@ -328,7 +329,7 @@ def test_a_file_system_without_labels_is_no_error(
 ) -> None:
     """On NFS chcon fails (Operation not supported), and restorecon skips files without seclabel."""
     program("chcon", "echo 'chcon: failed to change context: Operation not supported' >&2; exit 1")
-    program("restorecon", "case $* in (*-n*) exit 0;; esac; echo 'Operation not supported' >&2; exit 255")
+    program("restorecon", "[ \"$1\" != -n ] || exit 0; echo 'Operation not supported' >&2; exit 255")
     path = tree / "file"
     host.apply(File(str(path), "new", **MINE))
     host.apply(File(str(path), "newer", **MINE))

@@ -12,7 +12,7 @@ from runbook.facts.system import HelpText
 from runbook.services.common.daemon.flag_directory import FlagDirectory
 from runbook.services.marathon.daemon import steps as marathon
 from runbook.services.mesos.flags import MASTER, flag_source
-from tests.support.hosts.local import PRESENT, LocalHost
+from tests.support.hosts.local import LocalHost
 from tests.support.models.host import ModelHost
 from tests.support.samples.mesos_site import site
 
@@ -130,14 +130,13 @@ def test_the_directory_of_marathon_is_read_like_its_start_script_does() -> None:
             host.write("/etc/default/marathon", line).plan(MARATHON)
 
 
-@pytest.mark.parametrize("shell", PRESENT)
-def test_leftovers_of_rpm_are_moved_to_the_backup(tmp_path: Path, shell: str) -> None:
+def test_leftovers_of_rpm_are_moved_to_the_backup(host: LocalHost, tmp_path: Path) -> None:
     conf = tmp_path / "conf"
     conf.mkdir()
     for name in ("zk", "zk.rpmsave", "master.rpmnew"):
         (conf / name).write_text(f"{name}\n")
     step = replace(MARATHON, source=replace(MARATHON.source, directory=str(conf), defaults=()))
-    change = LocalHost(shell, tmp_path / "state").apply(step)
+    change = host.apply(step)
     assert change is not None
     assert f"-{conf}/zk.rpmsave (left by rpm; a backup is kept)\n" in change.diff
     assert [file.name for file in conf.iterdir()] == ["zk"]

@@ -224,7 +224,7 @@ class Cluster:
             {"name": name, "address": server.address, "roles": ["zookeeper"], "ssh": {"port": server.port}}
             for name, server in fleet.servers.items()
         ]
-        places = {"home": "", "conf_dir": "/conf", "data_dir": "/data", "pid_dir": "/data"}
+        places = {"home": "", "conf_dir": "/conf", "data_dir": "/data", "pid_dir": "/data", "log_dir": "/log"}
         paths = {name: f"{root}{path}" for name, path in places.items()}
         plain = fleet.site(hosts=hosts)
         zookeeper = plain.zookeeper.model_copy(update={"user": ME, **paths})
