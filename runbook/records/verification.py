@@ -224,7 +224,7 @@ def _verify_closed(result: Verification, parsed: ParsedJournal, chain: Chain) ->
         if newer:
             message = f"{path}: written by a newer version of runbook (format {content['format']}, supported {FORMAT})"
             result.unverified.append(f"{message}: verify it with that version")
-        elif faults == [difference]:
+        elif faults == [difference] and "previous" in content:  # the other files do not give that link
             _verify_statements(result, fast_json.loads(derived), derived)
         elif seal in (None, record_json.seal(data)):
             _verify_statements(result, content, data)
@@ -249,7 +249,9 @@ def _compare_files(
     last = content["journal"].get("last") if isinstance(content.get("journal"), dict) else None
     hashes: dict[str, str] = {}
     faults = journal.faults_of(directory / journal.NAME, parsed, last)
-    others = {RECORD, SEAL, *(STATEMENTS if has_statements(content) else ())}
+    others = {RECORD, SEAL}
+    if has_statements(content) or "format" not in content:  # without that key, record.json itself is damaged
+        others.update(STATEMENTS)
     present = [name for name in files.names(directory) if name not in others]
     faults += [Fault(directory / name, 0, "removed") for name in recorded if name not in present]
     for name in present:

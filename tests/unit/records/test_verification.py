@@ -103,6 +103,13 @@ def test_modified_byte_is_found_in_any_file(alone: Path, name: str) -> None:
         assert {fault.file for fault in verify(alone).faults} == {blamed}, position
 
 
+@pytest.mark.parametrize("key", ["format", "previous"])
+def test_a_damaged_key_blames_only_record_json(alone: Path, key: str) -> None:
+    path = alone / RECORD
+    path.write_text(path.read_text().replace(f'\n  "{key}":', '\n  "damaged":'))
+    assert {fault.file for fault in verify(alone).faults} == {path}
+
+
 def test_resealed_record_json_is_found_with_its_line(alone: Path) -> None:
     path = alone / RECORD
     path.write_text(path.read_text().replace('"changed": 1', '"changed": 7'))
