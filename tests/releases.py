@@ -15,6 +15,7 @@ import json
 import pkgutil
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import tomllib
@@ -261,7 +262,7 @@ def broken(old: Set[str], now: Set[str]) -> list[str]:
 
 
 def snapshot(root: Path, target: Path) -> None:
-    """Write the interface of a checkout, its example of parameters, and the code cells of its notebooks."""
+    """Write the interface of a checkout, its example of parameters, its notebooks' code, and its adopted files."""
     for path in sorted(root.glob("notebooks/**/*.ipynb")):
         if "zh" not in path.parts:
             notebook: dict[str, Any] = json.loads(path.read_bytes())
@@ -273,6 +274,8 @@ def snapshot(root: Path, target: Path) -> None:
     lines = (name if listed is None else f"{name}({','.join(listed)})" for name, listed in names(root))
     (target / "names.txt").write_text("\n".join(lines) + "\n")
     (target / "offers.txt").write_text("".join(f"{line}\n" for line in offers(root) if not line.endswith(ANY)))
+    if (root / "runbook/operations/adopt").is_dir():
+        subprocess.run([sys.executable, Path(__file__).with_name("adopted_files.py"), target], cwd=root, check=True)
 
 
 if __name__ == "__main__":

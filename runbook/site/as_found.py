@@ -79,7 +79,7 @@ _FLAG_FORMS: Mapping[str, tuple[Callable[[str], object], str]] = {
     "quorum": (_matching("0*[1-9][0-9]{0,8}"), "2"),
     "ip": (ipaddress.ip_address, "192.0.2.10"),
     "zk": (_matching(_ZK_URL), "zk://HOST:2181,HOST:2181/ZNODE"),
-    "master": (_matching(rf"{_ZK_URL}|https?://\S+|[\w.@:-]+"), "zk://HOST:2181,HOST:2181/ZNODE, or HOST:PORT"),
+    "master": (_matching(rf"{_ZK_URL}|https?://\S+|[\w.@:,-]+"), "zk://HOST:2181,HOST:2181/ZNODE, or HOST:PORT"),
     "containerizers": (_matching(f"{_CONTAINERIZER}(,{_CONTAINERIZER})*"), "docker,mesos"),
     "executor_registration_timeout": (_matching(rf"(\d+\.?\d*|\.\d+){DURATION_UNIT}"), "5mins"),
     **dict.fromkeys(("port", "http_port", "LIBPROCESS_PORT"), (_port, "8080")),
@@ -151,6 +151,8 @@ def with_other_ports(site: OverridableSite) -> Iterator[tuple[Location, str]]:
         resources = flags.get("resources") or ""
         if "resources" not in flags or resources.startswith("file://"):
             continue
+        if _example_if_invalid("mesos_slave.resources", resources):  # it has a warning of its own
+            continue
         taken = PortRanges.of(site.listening(host).values())  # the parameter cannot have these
         if _ports_in(resources) - taken == site.on(host).mesos.slave.ports:
             continue
@@ -201,8 +203,15 @@ def violations(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
                 yield place, f"names another znode than {field}", "give both the znode on which the cluster runs"
             elif not (role and value is None) and not re.fullmatch(form or _ANY, value or ""):
                 yield place, f"not a value for {name}", "restore the value that `adopt` wrote, or remove it"
-            elif role and value and (example := _example_if_invalid(name, value)):
-                yield place, f"{shortened(value)!r} is not a value for {name}", f"write it like {example}"
+
+
+def malformed_flags(site: SiteParameters) -> Iterator[tuple[Location, str, str]]:
+    """Yield the place, the message and the hint of each flag with which a daemon would probably not start."""
+    for name, values in site.as_found.items():
+        for host, value in values.items():
+            if is_flag_entry(name) and value and (example := _example_if_invalid(name, value)):
+                message = f"{shortened(value)!r} is not a value for {name}"
+                yield ("as_found", name, host), message, f"write it like {example}"
 
 
 def _example_if_invalid(name: str, value: str) -> str:

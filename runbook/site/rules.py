@@ -2,6 +2,8 @@
 
 A rule is a function that yields violations. Its decorator names the fields and sections that it reads. If one of them
 is refused, this rule is skipped and the others are still checked, so that refused values do not hide other problems.
+
+A `rule` refuses the file, so it is for keys that no release has had. A new check of a released key is a `later_rule`.
 """
 
 from __future__ import annotations
@@ -38,6 +40,7 @@ Violation = tuple[Location | str, str, str]
 """The arguments of `ParameterFile.problem`: the location or dotted name of the field, the message, and the hint."""
 Rule = Callable[[OverridableSite, ParameterFile], Iterator[Violation]]
 _RULES: list[tuple[tuple[str, ...], Rule]] = []
+_LATER_RULES: list[Rule] = []
 
 PORTS = tuple(field for facts in ROLES.values() for field in facts.ports)
 """The fields with the ports on which services listen."""
@@ -64,6 +67,24 @@ def violations(site: OverridableSite, file: ParameterFile) -> Iterator[Problem]:
     for fields, check in _RULES:
         if not any(_overlap(field, other) for field in fields for other in refused):
             yield from itertools.starmap(file.problem, check(site, file))
+
+
+def later_rule(function: Rule) -> Rule:
+    """Declare a rule that files of an earlier release may violate. It is checked for a site that is otherwise valid.
+
+    Such a file loads with a warning. The step that would write the value must raise `Site.refusal_to_write`.
+    """
+    _LATER_RULES.append(function)
+    return function
+
+
+def later_violations(site: OverridableSite, file: ParameterFile) -> dict[Location, Problem]:
+    """Return the violations of the later rules, by the location of the value."""
+    return {
+        as_location(place): file.problem(place, message, hint)
+        for check in _LATER_RULES
+        for place, message, hint in check(site, file)
+    }
 
 
 def _overlap(name: str, other: str) -> bool:
@@ -261,8 +282,6 @@ def only_a_written_null_removes(site: SiteParameters, file: ParameterFile) -> It
                 hint = "write a path, or null to disable the lock"
             case ("hosts", _, "ssh", str(name)) if getattr(site.ssh, name, None) is not None:
                 hint = f"write a value, or null if this host must not use ssh.{name}"
-            case ("as_found", str(name), _) if as_found.is_flag_entry(name):
-                hint = "write the value, or null if no file must set the flag; remove the host to use the parameters"
             case _ if any(place[:length] in sections for length in range(len(place))):
                 hint = "write a value: true turns a switch on, and null removes the setting from the hosts"
             case _:
@@ -314,6 +333,16 @@ def _conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> 
 @rule("as_found", "hosts", "mesos.zk_path", "marathon.zk_path")
 def entries_as_found_are_valid(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
     return as_found.violations(site)
+
+
+@later_rule
+def _flags_as_found_are_usable(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
+    yield from as_found.malformed_flags(site)
+    for place in file.omitted:
+        match place:
+            case ("as_found", str(name), _) if as_found.is_flag_entry(name):
+                hint = "write the value, or null if no file must set the flag; remove the host to use the parameters"
+                yield place, "the key has no value", hint
 
 
 # ports

@@ -12,7 +12,7 @@ from pydantic import JsonValue, PrivateAttr, TypeAdapter, ValidationError, Valid
 
 from runbook import secrets
 from runbook._released.site import AppsByKey, SiteApprovals
-from runbook.errors import ParameterError, Problem, SecretError
+from runbook.errors import ParameterError, Problem, SecretError, StepFailed
 from runbook.secrets import SecretReference
 from runbook.site import files, mysql_additions, mysql_definition, overrides, rules
 from runbook.site.app_files import Declaration
@@ -54,6 +54,7 @@ class Site(overrides.OverridableSite):
     _file: ParameterFile = PrivateAttr(default_factory=lambda: ParameterFile(Path("parameters")))
     _apps: DeclaredApps = PrivateAttr(default_factory=DeclaredApps)
     _software: Software | None = PrivateAttr(default=None)
+    _unwritable: Mapping[Location, Problem] = PrivateAttr(default_factory=dict)
 
     @classmethod
     def load(cls, path: str | Path) -> Site:
@@ -141,6 +142,7 @@ class Site(overrides.OverridableSite):
             site = site.model_copy(update=uploads)
             site._software = software
         site._file, site._apps = file, declared
+        site._unwritable = rules.later_violations(site, file)
         for guess in guessed_secrets(site):
             guess.register()
         return site
@@ -192,9 +194,19 @@ class Site(overrides.OverridableSite):
         return sorted([*without_effect(self, self._file), *unknown_in_apps(self._apps.declarations.values())])
 
     def warnings(self) -> list[Problem]:
-        """Return `without_effect()`, and a warning for each value that is masked because it looks like a secret."""
+        """Return `without_effect()`, and a warning for each value that looks like a secret or cannot be written."""
         guesses = [self._file.problem(*guess.warning) for guess in guessed_secrets(self)]
-        return sorted([*self.without_effect(), *guesses])
+        return sorted([*self.without_effect(), *guesses, *self._unwritable.values()])
+
+    def refusal_to_write(self, location: Location) -> StepFailed | None:
+        """Return the error of a step that would write a value of the file to a host; None if it may.
+
+        A value that violates a `rules.later_rule` loads, and may stay where a host has it already.
+        """
+        problem = self._unwritable.get(location)
+        if problem is None:
+            return None
+        return StepFailed(f"{problem.place}: {problem.field}: {problem.message}", problem.hint)
 
     # apps. `apps` has all of them, also those of `app_files`, by key: the id without its leading slash.
 

@@ -23,13 +23,13 @@ from pydantic import create_model
 import runbook
 from runbook._released.names import MEMBERS, NAMES
 from runbook.chapter import Chapter
-from runbook.errors import LockHeld, RunbookError
+from runbook.errors import LockHeld, ParameterError, RunbookError
 from runbook.fleet import FleetRun
 from runbook.rollout import outline
 from runbook.rollout.locks.holder import Holder
 from runbook.rollout.locks.lock_files import VARIABLE, LockFiles
 from runbook.site import Site
-from tests import releases
+from tests import adopted_files, releases
 from tests.releases import RELEASES
 
 ROOT = Path(__file__).parents[3]
@@ -115,6 +115,21 @@ def test_a_renamed_key_is_noticed() -> None:
 @each_release
 def test_parameters_of_a_release_load(release: Path) -> None:
     assert len(Site.load(release / "production.yml").hosts) >= 3
+
+
+@pytest.mark.parametrize(
+    "release",
+    sorted({*RELEASES.glob("*.*.*"), RELEASES / "bd2606c"}),  # the other commits are no release, or have no `adopt`
+    ids=lambda path: path.name,
+)
+def test_adopted_files_of_a_release_load(release: Path) -> None:
+    refused = {}
+    for name, text in adopted_files.read_files(release).items():
+        try:
+            Site.parse(text, adopted_files.PATH).warnings()
+        except ParameterError as error:
+            refused[name] = str(error)
+    assert refused == {}
 
 
 @deprecated

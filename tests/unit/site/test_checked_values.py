@@ -54,10 +54,13 @@ def found(entry: str, value: str, hosts: str = "3") -> str:
         ("marathon.hostname", "n3 n4", "without blanks"),
     ],
 )
-def test_a_slip_in_an_entry_is_refused(entry: str, value: str, hint: str) -> None:
-    problem = refusal(found(entry, value))
+def test_a_slip_in_an_entry_warns_and_cannot_be_written(entry: str, value: str, hint: str) -> None:
+    site = load(found(entry, value))
+    (problem,) = site.warnings()
     assert (problem.line, problem.field) == (8, f"as_found.{entry}.n3")
     assert hint in problem.hint
+    assert site.refusal_to_write(("as_found", entry, "n3")).hint == problem.hint
+    assert site.refusal_to_write(("as_found", entry, "n2")) is None
 
 
 @pytest.mark.parametrize(
@@ -73,12 +76,13 @@ def test_a_slip_in_an_entry_is_refused(entry: str, value: str, hint: str) -> Non
         ("mesos_slave.resources", "file:///etc/resources"),
         ("mesos_slave.master", "master@192.0.2.1:5050"),
         ("mesos_slave.hostname", "node_3.Example.org"),
+        ("mesos_slave.master", "192.0.2.1:5050,192.0.2.2:5050"),
         ("marathon.master", "local"),
         ("marathon.LIBPROCESS_PORT", "0"),
     ],
 )
 def test_what_a_running_daemon_may_have_loads(entry: str, value: str) -> None:
-    assert load(found(entry, value)).without_effect() == []
+    assert load(found(entry, value)).warnings() == []
 
 
 @pytest.mark.parametrize("value", ["mailto:a@example.org, b@example.org", "'mailto: a@example.org ,b@example.org,'"])

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 
+from runbook.errors import StepFailed
 from runbook.facts import HostFacts
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.flag_source import SETTING_VARIABLES, ConfiguredFlag, FlagSource
@@ -15,7 +16,7 @@ from runbook.services.common.daemon.protection import with_digest
 from runbook.services.common.daemon.running import in_force
 from runbook.services.common.daemon.settings import Setting
 from runbook.site import HostParameters, Site
-from runbook.site.as_found import found_flags
+from runbook.site.as_found import FLAGS, flag_entry, found_flags
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import why_refused
 
@@ -55,7 +56,14 @@ def seen_from(site: Site, host: HostParameters, flags: Flags) -> Flags:
     peers: tuple[HostParameters, ...] = ()
     if flags.source.role == "marathon":
         peers = tuple(peer for peer in site.having("marathon") if peer.name != host.name)
-    return replace(flags, host=host, peers=peers, declared=declared_settings(flags.source, site, host))
+    declared = declared_settings(flags.source, site, host)
+    unwritable = _find_unwritable_flags(site, host, flags.source.role)
+    return replace(flags, host=host, peers=peers, declared=declared, unwritable=unwritable)
+
+
+def _find_unwritable_flags(site: Site, host: HostParameters, role: DaemonRole) -> dict[str, StepFailed]:
+    refusals = {flag: site.refusal_to_write(("as_found", flag_entry(role, flag), host.name)) for flag in FLAGS[role]}
+    return {flag: refusal for flag, refusal in refusals.items() if refusal}
 
 
 def declarable(flags: Flags, host: HostFacts) -> dict[str, str]:

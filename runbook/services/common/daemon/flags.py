@@ -56,6 +56,8 @@ class Flags:
     """The name under which a slave is registered, if that is known."""
     peers: tuple[HostParameters, ...] = field(default=(), repr=False, compare=False)
     """The hosts whose daemons connect to this one by its `hostname`, as Marathon's standbys do to the leader."""
+    unwritable: Mapping[str, StepFailed] = field(default_factory=dict, repr=False, compare=False)
+    """The flags whose desired values may stay but must not be written, each with its `Site.refusal_to_write`."""
 
     @classmethod
     def ask(cls, source: FlagSource, hosts: Hosts) -> dict[str, Flags]:

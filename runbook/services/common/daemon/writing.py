@@ -9,6 +9,7 @@
 | differs in another place | overridden from the runbook's own place; if that is impossible, refused with the place |
 | excludes a flag of the next start | left out if the daemon finds the value by itself; otherwise refused |
 | names another znode | refused as `znodes.py` describes |
+| is missing or differs, and the desired value has a warning of a `later_rule` | refused with that warning |
 
 Sources: stout's `flags.hpp` (the command line overrides the environment; a flag that it has twice is fatal).
 """
@@ -48,6 +49,7 @@ def edits_for(desired: DesiredSettings, flags: Flags) -> tuple[Edit, ...]:
             edits += _own_edits(name, value, flags)
         else:
             edits += _declared_edits(name, value, flags)
+    _refuse_unwritable(edits, flags)
     declared = values.keys() - flags.source.own - flags.source.registered
     refuse_identity_changes(settings_to_write(flags, edits, declared))
     _refuse_incomplete_pairs(declared, flags.after(edits))
@@ -60,6 +62,20 @@ def settings_to_write(flags: Flags, edits: Sequence[Edit], names: set[str]) -> S
     Their gates are those of the restart, which withholds the files until it is approved (`ConfiguredDaemon`).
     """
     return flags.states(edits).only(names)
+
+
+def _refuse_unwritable(edits: Sequence[Edit], flags: Flags) -> None:
+    """Raise StepFailed if an edit of an unwritable flag does more than keep its file watched."""
+    for edit in edits:
+        if edit.name in flags.unwritable and not _is_in_place(edit, flags):
+            raise flags.unwritable[edit.name]
+
+
+def _is_in_place(edit: Edit, flags: Flags) -> bool:
+    current = flags.upcoming.get(edit.name)
+    if current is None:
+        return edit.value is None
+    return current.is_known and current.value == edit.value
 
 
 def _refuse_other_znodes(values: Mapping[str, str | None], flags: Flags) -> None:

@@ -121,6 +121,69 @@ def test_one_line_changes_one_thing(adopt, seed: int) -> None:
     assert set(re.findall(r"--\w+", "".join(differences.values()))) == {"--recovery_timeout"}
 
 
+MASTERS = "198.51.100.11:5050,198.51.100.12:5050"
+ODD_FLAGS = [
+    ("marathon", "master", MASTERS),
+    ("marathon", "master", "local"),
+    ("marathon", "hostname", "node_1.Example.org"),
+    ("mesos-master", "ip", "0.0.0.0"),
+    ("mesos-master", "quorum", "+1"),
+    ("mesos-master", "work_dir", "relative/dir/"),
+    ("mesos-master", "cluster", "file:///srv/gone"),
+    ("mesos-slave", "master", MASTERS),
+    ("mesos-slave", "master", "master@198.51.100.11:5050"),
+    ("mesos-slave", "resources", "file:///srv/gone"),  # removed since the daemon read it
+    ("mesos-slave", "attributes", "file:///srv/gone"),
+    ("mesos-slave", "hostname", "file:///srv/gone"),
+    ("mesos-slave", "containerizers", "docker,mesos,"),
+    ("mesos-slave", "executor_registration_timeout", "file:///srv/gone"),
+]
+
+
+def with_flag(unit: str, flag: str, value: str) -> DrawnCluster:
+    """Return a cluster in which a daemon of node1 runs with this flag."""
+    cluster = DrawnCluster(2)
+    directory = "/etc/marathon/conf" if unit == "marathon" else f"/etc/{unit}"
+    start(cluster.hosts["node1"].write(f"{directory}/{flag}", f"{value}\n"), unit)
+    return cluster
+
+
+@pytest.mark.parametrize(("unit", "flag", "value"), ODD_FLAGS)
+def test_an_odd_flag_is_kept(adopt, unit: str, flag: str, value: str) -> None:
+    assert "node1" in adopt(with_flag(unit, flag, value)).site.as_found[f"{unit.replace('-', '_')}.{flag}"]
+
+
+@pytest.mark.parametrize(("unit", "flag", "value"), [("mesos-master", "quorum", "+1"), ("marathon", "master", MASTERS)])
+def test_an_odd_flag_stays_where_a_host_has_it(adopt, unit: str, flag: str, value: str) -> None:
+    assert adopt(with_flag(unit, flag, value)).differences() == {}
+
+
+@pytest.mark.parametrize("flag", ["resources", "attributes"])
+def test_a_value_that_was_unknown_is_never_written(adopt, flag: str) -> None:
+    differences = adopt(with_flag("mesos-slave", flag, "file:///srv/gone")).differences()
+    assert {host for host, _ in differences} == {"node1"}
+    assert f"is not a value for mesos_slave.{flag}" in differences["node1", "settings of mesos-slave"]
+    assert not any(step.startswith("file ") for _, step in differences)
+
+
+@pytest.mark.parametrize(
+    ("unit", "flag", "value", "slip"),
+    [
+        ("mesos-master", "ip", "0.0.0.0", "192.0.2.300"),
+        ("mesos-slave", "containerizers", "docker,mesos,", "docker, mesos"),
+        ("marathon", "hostname", "node_1.Example.org", "n3 n4"),
+    ],
+)
+def test_a_slip_in_an_entry_fails_only_the_settings_of_its_daemon(
+    adopt, unit: str, flag: str, value: str, slip: str
+) -> None:
+    adopted, entry = adopt(with_flag(unit, flag, value)), f"{unit.replace('-', '_')}.{flag}"
+    adopted.data["as_found"][entry]["node1"] = slip
+    differences = adopted.differences()
+    assert f"as_found.{entry}.node1: {slip!r} is not a value" in differences.pop(("node1", f"settings of {unit}"))
+    assert [result for result in differences.values() if not result.startswith("skipped")] == []
+
+
 RESOURCES = "/etc/mesos-slave/resources"
 RESERVED = "cpus(*):2;cpus(storage):1"
 WRAPPER = "ExecStart=/usr/bin/mesos-init-wrapper slave"
