@@ -11,10 +11,11 @@ from nbformat.v4.nbjson import BytesEncoder
 from nbformat.v4.rwbase import split_lines, strip_transient
 
 from runbook.secrets import redact_data
+from runbook.secrets.cells import GUARD, mask_cell
 
 
 def serialize(nb: NotebookNode) -> bytes:
-    """Return the notebook as the content of an `.ipynb` file, with secrets in outputs masked. `nb` is not changed."""
+    """Return the notebook as the content of an `.ipynb` file, with its secrets masked. `nb` is not changed."""
     return NotebookSerializer().serialize(nb)
 
 
@@ -38,6 +39,8 @@ def _text_of(plain: str) -> str:
     """Return a cell, given as JSON, as it is in the file. nbformat's writer indents, which is many times slower."""
     cell = nbformat.from_dict(json.loads(plain))
     redact_outputs(cell)
+    if cell.cell_type == "code" and (source := mask_cell(cell.source)) != cell.source:
+        cell.source = GUARD + source
     split_lines(strip_transient(NotebookNode(cells=[cell], metadata=NotebookNode())))
     return json.dumps(cell, ensure_ascii=False, sort_keys=True, separators=(",\n", ": "))
 
@@ -46,3 +49,6 @@ def redact_outputs(cell: NotebookNode) -> None:
     """Mask secrets in the outputs of a cell."""
     if "outputs" in cell:
         cell.outputs = nbformat.from_dict(redact_data(cell.outputs))
+        for output in cell.outputs:
+            if output.output_type == "error" and mask_cell(cell.source) != cell.source:
+                output.traceback = [f"{output.ename}: {output.evalue}"]  # a traceback quotes the cell

@@ -4,6 +4,9 @@ reference  `SecretReference`: what a parameter file holds. `resolve()` fetches t
 redaction  `redact`, `redact_data`: remove the registered values, in all common encodings, from any output
 masking    `mask`, `mask_data`: for everything read from a cluster, which also has secrets of other programs;
            `mask_message`: for the texts of a step, where they are recorded
+scripts    `mask_script`: for shell text, of which every command stays. `shell_words` splits it
+cells      `mask_cell`: for the commands in the source of a notebook
+programs   where programs take passwords, for `masking`, `scripts` and `literals`
 words      the names and looks of secrets, for all other modules
 literals   `spans`: where a text has secrets, for the export
 recognition  `is_plain_secret`, `holds_secret`, `may_hold_secret`: whether a value may stand in a parameter file

@@ -1,11 +1,13 @@
-"""Find the secrets that stand in definitions as plain text, by the rules of `masking` and a few more."""
+"""Find the secrets that stand in definitions as plain text, by the rules of `masking` and `programs`."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
 
+from runbook.secrets.masking import Span as Span
 from runbook.secrets.masking import mask_by_syntax
+from runbook.secrets.programs import find_passwords
 from runbook.secrets.redaction import MASK
 from runbook.secrets.words import (
     BY_FORM,
@@ -19,50 +21,9 @@ from runbook.secrets.words import (
     tokens_in_urls,
 )
 
-Span = tuple[int, int]
-
-URL_PASSWORD = re.compile(
-    r"""(?: (?<!http)(?<!https)://[^\s:/@\[]*:(?!\d{1,5}(?:[;,?]|/[\w.-]*[;?]))
-          | ://[^\s:/@\[]*:(?!\d{1,5}[/;,?\#])  # not the port in http://host:80/@me
-        ) (?!\$)((?:(?!://)[^\s'"]){1,500})@""",
-    re.VERBOSE,
-)
-"""The password in a URL, even if its `/`, `?` or `@` is not escaped."""
-
 _NO_LITERAL = re.compile(rf"\$\w+|\$\{{\w+\}}|\$\(.*|`.*|(?=[A-Z_]+\Z)\w*_(?i:{WORDS})\w*", re.DOTALL)
-_MORE = re.compile(
-    rf"""(?: (?<!\S)(?:-u|--user(?:name)?)[ =]\S+\ +-[pPw]\ *+(?!\d{{1,5}}(?!\S))  # a password after a user
-          | \bredis-cli\b[^|;\n]{{0,200}}?\ -a\ +
-          | \bsshpass\ +-p\ *
-          | [_.-](?i:{ENDINGS})=(?!["']?/|(?i:true|false)\b)
-          | --auth\ +(?=[^\s:]+:)
-          | :(?=[^\s:]{{1,200}}@(?:tcp|unix)\()  # a data source of Go's driver for MySQL
-          | \bjdbc:oracle:\w+:\w+/
-          | [?&](?i:[\w-]*(?:signature|sig|key))=
-          | hooks\.slack\.com/services/
-        ) ('[^']*'|"[^"]*"|[^\s&'"]+)""",
-    re.VERBOSE,
-)
-_POSITIONAL = re.compile(
-    r"""\b(?: htpasswd(?=[^|;&\n]{0,40}\ -[a-zA-Z]*b)
-              (?: (?=(?:\ +-\w+|\ +\d+)*\ +-[a-zA-Z]*n)(?>\ +-\w+|\ +\d+\b)++  # with -n it takes no file
-                | (?>\ +-\w+|\ +\d+\b)++\ +\S+ )\ +\S+\ +
-            | mosquitto_passwd(?=[^|;&\n]{0,40}\ -b)(?>\ +-\w+)++\ +\S+\ +\S+\ +
-            | (?:add_user|change_password|authenticate_user)\ +\S+\ +  # rabbitmqctl
-            | mc\ +(?:alias\ +set|config\ +host\ +add)(?:\ +\S+){3}\ +
-            | openssl\ +passwd(?>\ +-salt\ +\S+|\ +-\w+)*+\ +
-            | ldap(?:search|add|modify|delete|whoami)\b[^|;\n]{0,200}?\ -w\ *
-            | (?:sqlcmd|bcp|ipmitool|mosquitto_[ps]ub)\b[^|;\n]{0,200}?\ -P\ *
-            | masterauth[ =]+  # Redis
-            | (?:consul|nomad|serf)\b[^|;\n]{0,400}?\ --?encrypt[ =]+
-            | discord(?:app)?\.com/api/webhooks/ | office\.com/webhook\w*/ | api\.telegram\.org/bot
-            | (?i:identified\ +(?:with\ +\w+\ +)?by)\ +
-          ) ('[^']*'|"[^"]*"|[^\s&;|<>'"]+)""",
-    re.VERBOSE,
-)
-_PIPED = re.compile(
-    r"""\becho\ +(?:-\w+\ +)?('[^']*'|"[^"]*"|[^\s|]+)\ *\|
-        (?=\ *(?:sudo\ +)?(?:chpasswd|passwd|htpasswd|kinit)\b|[^|;&\n]{0,200}--password-stdin)""",
+_AFTER_KEY_NAME = re.compile(
+    rf"""(?: [_.-](?i:{ENDINGS})=(?!["']?/|(?i:true|false)\b) | [?&](?i:[\w-]*key)= ) ('[^']*'|"[^"]*"|[^\s&'"]+)""",
     re.VERBOSE,
 )
 _ASSIGNED = re.compile(r"""(?<![\w.-])([\w.-]++)(?:=|"\s*:\s*(?="))(?=('[^']*'|"[^"]*"|[^\s;&'"]{1,4000}))""")
@@ -117,14 +78,14 @@ def excerpt(text: str, secrets: Sequence[Span], index: int) -> str:
 
 
 def _suspects(text: str, strict: bool) -> list[Span]:
-    found = [match.span(1) for rule in (URL_PASSWORD, _POSITIONAL, _PIPED, BY_FORM) for match in rule.finditer(text)]
+    found = [match.span(1) for match in (*find_passwords(text), *BY_FORM.finditer(text))]
     found += tokens_in_urls(text)
     if not strict:
         text = _NAMED.sub(_without_harmless_name, text)
     for match in (*_ASSIGNED.finditer(text), *_KEY_OPTION.finditer(text)):
         if _is_secret_field(match[1], match[2].strip("'\"")):
             found.append(match.span(2))
-    return [*found, *_masked_spans(text), *(match.span(1) for match in _MORE.finditer(text))]
+    return [*found, *_masked_spans(text), *(match.span(1) for match in _AFTER_KEY_NAME.finditer(text))]
 
 
 def _without_harmless_name(match: re.Match[str]) -> str:

@@ -8,6 +8,7 @@ order:
    in a URL; private keys; and JSON inside a text.
 3. By name: the value of an option, variable or field whose name contains one of `SECRET_WORDS`.
 4. By name and look, as `words` decides: `MYSQL_PW=…`, but not `SSL_KEY=/etc/key`; tokens, also in the URL of a webhook.
+   And by place, as `programs` decides: `sshpass -p …`.
 
 Mask a text whole, before it is shortened or wrapped. Decide on the original: the masked text is only for display.
 """
@@ -20,6 +21,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any
 
+from runbook.secrets import programs
 from runbook.secrets.redaction import MASK, redact, redact_cut, redact_data
 from runbook.secrets.words import (
     BY_FORM,
@@ -28,9 +30,13 @@ from runbook.secrets.words import (
     SECRET_WORDS,
     TOKEN,
     WORDS,
+    compile_marks,
     is_secret_value,
     tokens_in_urls,
 )
+
+Span = tuple[int, int]
+_SHORT = 1000  # characters; a longer text nearly always has one of the `MARKS`
 
 
 def mask(text: str) -> str:
@@ -39,6 +45,8 @@ def mask(text: str) -> str:
     >>> mask("docker run -e KEY=a b --name web app --password x zk://me:pw@node1/mesos")
     'docker run -e KEY=*** --name web app --password *** zk://***@node1/mesos'
     """
+    if len(text) < _SHORT and not may_have_secret(text):  # as most texts
+        return redact_cut(text)
     known = mask_by_syntax(text)
     masked = _by_look(known)
     return known if masked == known else redact(masked)
@@ -73,7 +81,9 @@ def mask_message(text: str) -> str:
     >>> mask_message("the secret mysql.password differs: serve --password x")
     'the secret mysql.password differs: serve --password ***'
     """
-    return redact(_by_look(_block(_PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES)))
+    if len(text) < _SHORT and not may_have_secret(text):
+        return redact(text)
+    return redact(_by_look(_block(PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES)))
 
 
 def mask_arguments(text: str) -> str:
@@ -91,7 +101,7 @@ _LABELS = ("key", "name")
 
 def _by_structure(data: Any) -> Any:
     if isinstance(data, str):
-        return _by_patterns(data)
+        return _by_patterns(data) if may_have_secret(data) else data
     if isinstance(data, Mapping):
         return {key: _field(_name_of(key, data), value) for key, value in data.items()}
     if isinstance(data, list | tuple):
@@ -194,13 +204,15 @@ def _compiled(pattern: str) -> re.Pattern[str]:
 # group `value` is masked.
 _NAMES = tuple({word.replace("_", joint) for word in SECRET_WORDS for joint in ("_", "-", ".", "")})
 _Rules = tuple[tuple[tuple[str, ...], str], ...]
-_SYNTAX_RULES: _Rules = (
+_QUOTED_VARIABLE: _Rules = (
     # -e "NAME=a b", and the same in a printed list: '-e', 'NAME=a b'
     (
         ("-e",),
         rf"""(?:{_ENV_OPTION} | -(?<=['"]-)(?:e|-env)['"],\s*) (?P<around>['"]) [\w.*-]++=
             (?P<value>(?:\\.|(?!(?P=around)).)+)""",
     ),
+)
+_PRINTED_VARIABLE: _Rules = (
     # -e NAME=a b: `ps` prints no quotes, so the value reaches to the next option of Docker. Without one, it is
     # the rest of the line if that has other options, and otherwise one word.
     (
@@ -210,6 +222,8 @@ _SYNTAX_RULES: _Rules = (
               | (?![ \t]+-) (?: [^\n]{{1,4096}}?(?=[ \t]+{_DOCKER_OPTION}) | [^\n]{{1,4096}}?[ \t]--?[a-z][^\n]* )
               | {_SHELL_WORD})""",
     ),
+)
+_STRUCTURES: _Rules = (
     # Mesos' --executor_environment_variables, if its JSON is escaped or cut, and so was not masked as data
     (
         ("environment_variables",),
@@ -229,10 +243,14 @@ _SYNTAX_RULES: _Rules = (
     (("authorization",), r"""authorization['"]?:[ \t]*['"]?(?:basic|bearer)[ \t]+(?P<value>[^\s'"]+)"""),
     # the users of a JAAS file (source: ZooKeeper's guide "Client-Server mutual authentication")
     (("user_",), rf"""\buser_[\w.-]++[ \t]*=[ \t]*(?P<value>{_QUOTED})"""),
-    # options of one letter (sources: mysql(1), curl(1), docker-login(1))
+)
+# The few rules of `programs` that are certain enough to refuse a parameter file. So these must never find more.
+_CERTAIN_OPTIONS: _Rules = (
     (("mysql",), rf"""\bmysql(?:admin|dump)?(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-p)(?P<value>{_SHELL_WORD})"""),
     (("curl",), rf"""\bcurl(?=[ \t])[^\n|;]{{0,512}}?[ \t](?-i:-u|--user)[ \t]+(?P<value>{_SHELL_WORD})"""),
     (("login",), rf"""\bdocker[ \t]login\b[^\n|;]{{0,512}}?[ \t]-p[ \t]+(?P<value>{_SHELL_WORD})"""),
+)
+_QUOTED_PAIR: _Rules = (
     # "NAME=a b"
     (
         _NAMES,
@@ -240,6 +258,7 @@ _SYNTAX_RULES: _Rules = (
             (?P<value>(?:(?!(?P=around)).)+) (?=(?P=around))""",
     ),
 )
+_SYNTAX_RULES = (*_QUOTED_VARIABLE, *_PRINTED_VARIABLE, *_STRUCTURES, *_CERTAIN_OPTIONS, *_QUOTED_PAIR)
 _MESSAGE_RULES: _Rules = (
     *_SYNTAX_RULES,
     # --name x, NAME=x
@@ -259,8 +278,7 @@ _MESSAGE_RULES: _Rules = (
             (?::[ \t]|[ \t]+=)[ \t]*+ (?! \{{ | (?:\([a-z ]+\)|['"]?\*\*\*['",]*)(?m:$) ) (?P<value>[^\r\n]+)""",
     ),
 )
-_RULES: _Rules = (
-    *_SYNTAX_RULES,
+_NAMED_VALUE: _Rules = (
     # --name x, NAME=x, name: x, name x
     (
         (*_NAMES, MASK),
@@ -272,9 +290,21 @@ _RULES: _Rules = (
             ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})""",
     ),
 )
-_TRIGGERS = sorted({word for words, _ in (*_RULES, *_MESSAGE_RULES) for word in words})
-_TRIGGER = re.compile("|".join(map(re.escape, _TRIGGERS)))
-_PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
+_RULES = (*_SYNTAX_RULES, *_NAMED_VALUE)
+_SCRIPT_RULES: _Rules = (
+    *_QUOTED_VARIABLE,
+    # -e NAME=a, -ite NAME=a: a script has its quotes, so the value is one word
+    (
+        ("-e", "-ite", "-tie", "-ie", "-te", "-de"),
+        rf"(?:{_ENV_OPTION} | (?<!\S)-(?:it|ti|[dit])e[ ]) [\w.*-]++= (?P<value>{_SHELL_WORD})",
+    ),
+    *_STRUCTURES,
+    *_QUOTED_PAIR,
+    *_NAMED_VALUE,
+)
+_TRIGGERS = sorted({word for words, _ in (*_RULES, *_MESSAGE_RULES, *_SCRIPT_RULES) for word in words})
+_TRIGGER = compile_marks(_TRIGGERS)
+PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
 _JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
 _NAME_BEFORE = re.compile(
     r"""(?<![\w.*-]) (?: ([\w.*-]++)['"]?[ \t]*[:=]\s* | (-[\w.*-]++)[ \t]+ ) ['"]?\Z""", re.VERBOSE
@@ -283,23 +313,30 @@ _DECODER = json.JSONDecoder()
 
 
 def _by_patterns(text: str) -> str:
-    return "".join(_by_rules("".join(_by_embedded_json(_PRIVATE_KEY.sub(MASK, text)))))
+    return "".join(_by_rules("".join(_by_embedded_json(PRIVATE_KEY.sub(MASK, text)))))
 
 
 def _by_embedded_json(text: str) -> Iterator[str]:
-    """Yield the parts of a text. JSON in it is masked as data, and written anew only if it has a secret.
+    """Yield the parts of a text. JSON in it is masked as data, and written anew only if it has a secret."""
+    done = 0
+    for start, end, masked in _mask_embedded_json(text):
+        indent = 1 if "\n" in text[start:end] else None
+        yield text[done:start] + json.dumps(masked, ensure_ascii=False, indent=indent)
+        done = end
+    yield text[done:]
+
+
+def _mask_embedded_json(text: str) -> Iterator[tuple[int, int, Any]]:
+    """Yield the start, the end and the masked data of each JSON value in a text that has a secret.
 
     After `NAME=`, `NAME:` or an option, it is masked as the value of a field with that name.
     """
-    done = position = 0
+    position = 0
     while start := _JSON_START.search(text, position):
         data, length = _json_at(text, start.start())
         position = start.start() + max(length, 1)
         if length and (masked := _field(_name_before(text, start.start()), data)) != data:
-            indent = 1 if "\n" in text[start.start() : position] else None
-            yield text[done : start.start()] + json.dumps(masked, ensure_ascii=False, indent=indent)
-            done = position
-    yield text[done:]
+            yield start.start(), position, masked
 
 
 def _name_before(text: str, position: int) -> str:
@@ -352,17 +389,24 @@ def _block(text: str, rules: _Rules = _RULES) -> str:
 
 
 def _without_value(match: re.Match[str]) -> str:
-    value, (begin, end) = match["value"], match.span("value")
-    quote = value[0] if value[0] in "'\"" and value[-1] == value[0] and len(value) > 1 else ""
-    return f"{match.string[match.start() : begin]}{quote}{MASK}{quote}{match.string[end : match.end()]}"
+    begin, end = _span_within_quotes(match, "value")
+    return f"{match.string[match.start() : begin]}{MASK}{match.string[end : match.end()]}"
 
 
 # by name and look
 
 _NAME_MARK = re.compile("|".join(NAME_MARKS))
-_FORM_MARK = re.compile("|".join(FORM_MARKS))
+_FORM_MARK = compile_marks(FORM_MARKS)
 _PAIR = rf"""(?<![\w.-]) (?=[\w.-]*?(?:{_NAME_MARK.pattern})) (?P<name>(?P<option>--)?[\w.-]++)
     (?: = | ['"]:[ \t]*(?=['"]) | (?(option)[ \t]++(?=[^\s-])(?!{_NO_VALUE})|(?!)) ) (?P<value>{_QUOTED}|[^\s'"]+)"""
+_VARIABLE = re.compile(r"\$\w+|\$\{\w+\}|\$\(.*")
+# What `programs` reports to the export, where a person decides, but an output needs: prose, and the ports, directory
+# or priority after a user, as in `docker run -u web -p 80:80` and `journalctl -u docker -p err`.
+_NO_PASSWORD = re.compile(
+    r"""(?i:identified\ by)\ … | identified\ by\ [a-z]+\W?
+      | (?:-u|--user)[ =]\S+\ (?:-p\ (?:[\d.]+(?::\d+)+|emerg|alert|crit|err|warning|notice|info|debug) | -w\ /\S*)""",
+    re.VERBOSE,
+)
 
 
 def _has_secret_look(name: str, value: str) -> bool:
@@ -377,11 +421,23 @@ def _by_look(text: str) -> str:
         text = "".join(map(_without_secret_values, text.splitlines(keepends=True)))
     if _FORM_MARK.search(text):
         text = BY_FORM.sub(MASK, text)
+    text = _replace_spans(text, tokens_in_urls(text))
+    return _replace_spans(text, [span for span in find_by_programs(text) if not _is_variable(text, *span)])
+
+
+def _replace_spans(text: str, spans: Sequence[Span]) -> str:
+    if not spans:
+        return text
     kept, position = [], 0
-    for start, end in tokens_in_urls(text):
-        kept.append(text[position:start])
-        position = end
+    for start, end in sorted(spans):
+        if start >= position:
+            kept.append(text[position:start])
+        position = max(position, end)
     return MASK.join([*kept, text[position:]])
+
+
+def _is_variable(text: str, start: int, end: int) -> bool:
+    return text[start - 1 : start] != "'" and _VARIABLE.fullmatch(text, start, end) is not None
 
 
 def _without_secret_values(line: str) -> str:
@@ -398,10 +454,81 @@ def _without_secret_value(pair: re.Match[str]) -> str:
 
 def _data_by_look(data: Any, name: str = "") -> Any:
     if isinstance(data, str):
-        return MASK if _has_secret_look(name, data) else _by_look(data)
+        if _has_secret_look(name, data):
+            return MASK
+        return _by_look(data) if may_have_secret(data) else data
     if isinstance(data, Mapping):
         return {key: _data_by_look(value, _name_of(key, data)) for key, value in data.items()}
     if isinstance(data, list | tuple):
         options = (item if isinstance(item, str) and re.fullmatch(r"--[\w.-]+", item) else "" for item in ("", *data))
         return _like(data, map(_data_by_look, data, options))
     return data
+
+
+# where the secrets stand, for `scripts`
+
+MARKS = {*_TRIGGERS, *NAME_MARKS, *programs.MARKS, *map(str.lower, FORM_MARKS), "env", "http", "\\u", "\\/"}
+"""A text in which any rule finds a secret has one of these in lower case. JSON may have escaped its letters."""
+_MARK = compile_marks(MARKS)
+_JSON_TOKEN = re.compile(r""""(?:[^"\\]|\\.)*"|[^\s,:\[\]{}"]+""")
+
+
+def may_have_secret(text: str) -> bool:
+    """Return whether a rule may find something in a text. This is much faster than to apply them."""
+    return _MARK.search(text.lower()) is not None
+
+
+def find_secrets(text: str) -> list[Span]:
+    """Return where a part of a script has secrets, by all rules. The places may overlap."""
+    keys = [key.span() for key in PRIVATE_KEY.finditer(text)]
+    return [*keys, *_find_in_json(text), *find_by_names(text), *find_by_programs(text)]
+
+
+def find_in_structures(text: str) -> list[Span]:
+    """Return where a text has secrets in JSON, printed lists and pairs. Their quotes belong to the syntax."""
+    if '"' not in text and "'" not in text:
+        return []
+    return [*_find_in_json(text), *find_by_names(text, (*_QUOTED_VARIABLE, *_STRUCTURES))]
+
+
+def find_by_names(text: str, rules: _Rules = _SCRIPT_RULES) -> Iterator[Span]:
+    """Yield where a part of a script has secrets by their names, or by their look."""
+    lower = text.lower()
+    present = {word for word in _TRIGGERS if word in lower}
+    for words, pattern in rules:
+        if not present.isdisjoint(words):
+            yield from (_span_within_quotes(match, "value") for match in _compiled(pattern).finditer(text))
+    if _NAME_MARK.search(lower):
+        for pair in _compiled(_PAIR).finditer(text):
+            if _has_secret_look(pair["name"], pair["value"].strip("'\"")):
+                yield _span_within_quotes(pair, "value")
+    if _FORM_MARK.search(text):
+        yield from (token.span() for token in BY_FORM.finditer(text))
+    yield from tokens_in_urls(text)
+
+
+def find_by_programs(text: str) -> Iterator[Span]:
+    """Yield where a text has the passwords that `programs` finds."""
+    for match in programs.find_passwords(text):
+        if not _NO_PASSWORD.fullmatch(match[0]):
+            yield _span_within_quotes(match, 1)
+
+
+def _find_in_json(text: str) -> Iterator[Span]:
+    """Yield where the JSON in a text has values that `mask_data` changes."""
+    for start, end, masked in _mask_embedded_json(text):
+        tokens = list(_JSON_TOKEN.finditer(text, start, end))
+        shown = _JSON_TOKEN.findall(json.dumps(masked))
+        if len(tokens) != len(shown):  # a key occurs twice
+            yield start, end
+            continue
+        for token, other in zip(tokens, shown, strict=True):
+            if json.loads(token[0]) != json.loads(other):
+                yield _span_within_quotes(token, 0)
+
+
+def _span_within_quotes(match: re.Match[str], group: str | int) -> Span:
+    value, (start, end) = match[group], match.span(group)
+    if len(value) > 1 and value[0] in "'\"" and value[-1] == value[0]:
+        return start + 1, end - 1
+    return start, end

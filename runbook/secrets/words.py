@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import functools
 import re
+from collections.abc import Iterable
+from itertools import groupby
 
 SECRET_WORDS = (
     "pass",
@@ -80,6 +82,13 @@ _LOCATION = re.compile(r"(?:https?:/)?/[\w.:-]+/[\w./-]*|https?://[\w.:-]+|[\w./
 _WORD = re.compile(r"(?:[a-z]{1,15}+|[A-Z]{1,15}+)?(?:[A-Z][a-z]{2,14}+|Id)*")
 _UNSPEAKABLE = re.compile(r"[b-df-hj-np-tv-xz]{6}", re.IGNORECASE)
 _PASSPHRASE = 20  # characters
+
+
+def compile_marks(marks: Iterable[str]) -> re.Pattern[str]:
+    """Return a pattern that finds any of these texts. Grouped by their first letter, they are found much faster."""
+    groups = groupby(sorted(set(marks)), key=lambda mark: mark[0])
+    ends = {first: "|".join(re.escape(mark[1:]) for mark in group) for first, group in groups}
+    return re.compile("|".join(f"{re.escape(first)}(?:{rest})" for first, rest in ends.items()))
 
 
 def names_secret(name: str) -> bool:

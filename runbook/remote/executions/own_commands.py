@@ -75,7 +75,10 @@ def answers(script: str, outputs: Mapping[str, tuple[int | None, str]]) -> Table
     hosts: dict[tuple[str, str], list[str]] = {}
     for host, (status, printed) in outputs.items():
         hosts.setdefault(("no answer" if status is None else str(status), printed), []).append(host)
-    rows = [(", ".join(names), status, mask(printed)) for (status, printed), names in hosts.items()]
+    rows = [
+        (", ".join(names), status, script_text.shorten_output(mask(printed)))
+        for (status, printed), names in hosts.items()
+    ]
     return Table(pd.DataFrame(rows, columns=["hosts", "status", "output"]), _named(script), literal=("output",))
 
 

@@ -25,6 +25,7 @@ from runbook.rollout.kernels.kernel import NotebookKernel
 from runbook.rollout.masking import NotebookSerializer, redact_outputs
 from runbook.rollout.pulse import Pulse
 from runbook.secrets import redact, redact_data
+from runbook.secrets.cells import mask_cell
 
 logger.addHandler(logging.NullHandler())  # the notebook contains what papermill logs
 
@@ -163,7 +164,8 @@ class NotebookClient(PapermillNotebookClient):  # type: ignore[misc]
                 # If the display of a result fails, ipykernel replies `NoneType`; only the output has the error.
                 shown = [(item.ename, item.evalue) for item in cell.outputs if item.output_type == "error"]
                 name, value = shown[-1] if shown and error.ename == "NoneType" else (error.ename, error.evalue)
-                code, _, _ = cell.source.strip().partition("\n")  # outside a section, nothing else names the place
+                # Outside a section, nothing else names the place.
+                code, _, _ = mask_cell(cell.source).strip().partition("\n")
                 reason = f"sys.exit({value})" if name == "SystemExit" else f"`{code}`: {name}: {value}"
                 self.nb_man.stopped(cell, self._stopping() or reason)
                 break

@@ -258,6 +258,22 @@ def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened)
     assert verify(chapter.directory).ok
 
 
+def test_an_own_command_is_shown_whole_and_without_its_password(opened) -> None:
+    chapter = opened("plan")
+    table = chapter.run_command(": mysql -e 'select 1;' -pKq7v; : -e A=b x -y; rm -f ~/credentials ~/old", "node1")
+    summary = chapter.finish()
+    pages = [(chapter.directory / name).read_text() for name in (journal.NAME, "report.html")]
+    for page in (*pages, repr(table), table._repr_html_(), "".join(summary.remarks()), show(chapter, "--scripts")):
+        assert "~/old" in page
+        assert "Kq7v" not in page
+
+
+def test_the_table_of_an_own_command_has_both_ends_of_a_long_output(opened) -> None:
+    script = 'n=0; while [ "$n" -lt 30000 ]; do n=$((n + 1)); echo "$n"; done'
+    (output,) = opened("plan").run_command(script).frame["output"]
+    assert re.fullmatch(r"1\n2\n[\d\n]{1,2000}‹[\d,]+ characters left out›[\d\n]{1,2000}\n30000\n?", output)
+
+
 def test_an_unknown_host_is_refused_before_any_host_is_asked(opened, fleet) -> None:
     with pytest.raises(ParameterError, match="'node9' is no host or role"):
         opened().run_command("touch ~/mark", ["node1", "node9"])

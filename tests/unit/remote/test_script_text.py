@@ -28,8 +28,8 @@ ENCODED = base64.b64encode(PLANTED.encode()).decode()
         (f"echo {ENCODED} | base64 -d > f", "echo ‹content› | base64 -d > f"),
         (f"printf %s '{ENCODED}'|base64 --decode", "printf %s '‹content›'|base64 --decode"),
         (f'[ "$s" = {sha256(PLANTED.encode())} ] || exit 1', '[ "$s" = ‹hash› ] || exit 1'),
-        (f"export A={quote(f'it is {PLANTED}' + chr(39) + chr(10) + PLANTED)}\nrun", "export A=***\nrun"),
-        (f"export A=1 B='{PLANTED}'; run", "export A=*** B=***; run"),
+        (f"export A={quote(f'it is {PLANTED}' + chr(39) + chr(10) + PLANTED)}\nrun", "export A='***'\nrun"),
+        (f"export A=1 B='{PLANTED}'; run", "export A=*** B='***'; run"),
         (f"serve --password {PLANTED} --port 1", "serve --password *** --port 1"),
     ],
 )
