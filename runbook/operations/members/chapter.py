@@ -258,7 +258,9 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         alive = change.alive(leaving)
         if len(alive) < 2:
             return leaving
-        ordered = masters.fencing_order(MasterEnsemble.ask(change.overlap("mesos_master")), alive)
+        site = change.overlap("mesos_master")
+        ensemble = MasterEnsemble.ask(site)
+        ordered = masters.fencing_order(ensemble, alive, masters.find_voting(site, self.on(alive), ensemble))
         return (*(host for host in leaving if host not in alive), *ordered)
 
     def _stranded_tasks(self) -> Findings:

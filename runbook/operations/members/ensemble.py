@@ -53,6 +53,8 @@ class EnsembleOperation(Operation):
         if not self._transition.stages:
             return
         staying = self._staying_members()
+        order = (*self._order_joining(staying), *self._order_leaving(staying))
+        self._transition = replace(self._transition, order=order)
         reached = max(self._position(name, member.config) for name, member in staying.items())
         dynamic = any(member.config.dynamic_file for member in staying.values())
         # Also for the stages of a later section: the sections in between change masters and slaves.
@@ -76,6 +78,30 @@ class EnsembleOperation(Operation):
                 site, directories = self._with(stage.after), data[stage.leaving.name]
                 retired = steps.retired_member(site.on(stage.leaving), self.hosts().record, directories, self._alive)
                 self.on([stage.leaving]).apply(retired)
+
+    def _order_joining(self, staying: Mapping[str, RunningMember]) -> list[str]:
+        """Return the new members, first those that the others list already, as when a removal is undone."""
+        joining = self._transition.joining("zookeeper")
+        return [host.name for host in sorted(joining, key=lambda host: (-_count_listings(staying, host), host.myid))]
+
+    def _order_leaving(self, staying: Mapping[str, RunningMember]) -> list[str]:
+        """Return the members that leave. Those that do not serve come first: the restarts need the votes of the others.
+
+        A removal that has begun precedes even them, because the lists of the members must pass through its stage.
+        """
+        change = self._transition
+        leaving = change.leaving("zookeeper")
+        if len(leaving) < 2:
+            return [host.name for host in leaving]
+        alive = self._running_members(change.alive(leaving))
+        serving = {member.host for member in Ensemble.ask(change.overlap("zookeeper")).members if member.stats}
+
+        def rank(host: HostParameters) -> tuple[int, ...]:
+            is_alive = host.name in alive
+            has_myid = is_alive and bool(alive[host.name].myid)  # it is removed when the member has left
+            return _count_listings(staying, host), is_alive, has_myid, host.name in serving, -(host.myid or 0)
+
+        return [host.name for host in sorted(leaving, key=rank)]
 
     def _check_possible(self, stages: list[EnsembleStage], staying: Mapping[str, RunningMember], dynamic: bool) -> None:
         """Raise StepFailed if the running ZooKeeper cannot make these changes."""
@@ -232,6 +258,11 @@ def require_reconfig(members: Mapping[str, RunningMember]) -> None:
             "only `reconfig` changes; nothing was changed",
             "set it on all members, add it to zookeeper.allowed_settings, and run chapter 1 with the previous file",
         )
+
+
+def _count_listings(members: Mapping[str, RunningMember], host: HostParameters) -> int:
+    """Return how many of these members have the myid of `host` in their list."""
+    return sum(f"server.{host.myid}" in member.config.servers for member in members.values())
 
 
 def _can_spare(ensemble: Ensemble, host: HostParameters) -> CheckOutcome:

@@ -7,7 +7,7 @@ a metric. Sources: `src/log/recover.cpp` of 0.28.0; `src/log/metrics.cpp`.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from runbook.facts import HostFacts
 from runbook.remote.checks import CheckOutcome
@@ -26,19 +26,7 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     ensemble = MasterEnsemble.ask(site)
     if ensemble.leader is None:
         return CheckOutcome(False, "no master leads", ensemble.table().frame, "repair the masters first (chapter 2)")
-    online = hosts.only(*(name for name in ensemble.answering if ensemble.addresses[name] in ensemble.replicas))
-
-    def logs_its_vote(host: HostFacts) -> bool:
-        return bool(logs.logged_lines(host, directories(site, MASTER, "log_dir"), MASTER, [REPLICA["votes"]]))
-
-    votes = online.examine(logs_its_vote)
-    with masters_of(site) as masters:
-        voting = [
-            master.name
-            for master in masters.masters
-            if master.name in votes
-            if votes[master.name] is True or master.metrics().get("registrar/log/recovered")
-        ]
+    voting = find_voting(site, hosts, ensemble)
     text = f"{len(voting)} of {len(hosts)} log replicas vote ({', '.join(voting) or 'none'}), {needed} needed"
     hint = (
         "start the other masters; before Mesos 1.0, give them logging_level INFO; restart any master whose startup is "
@@ -47,18 +35,40 @@ def voters(site: Site, hosts: Hosts, needed: int) -> CheckOutcome:
     return CheckOutcome(len(voting) >= needed, text, hint=hint)
 
 
-def fencing_order(ensemble: MasterEnsemble, leaving: Sequence[HostParameters]) -> list[HostParameters]:
+def find_voting(site: Site, hosts: Hosts, ensemble: MasterEnsemble) -> list[str]:
+    """Return the names of the masters on `hosts` that are known to vote. Raises ServiceError."""
+    online = hosts.only(*(name for name in ensemble.answering if ensemble.addresses[name] in ensemble.replicas))
+
+    def logs_its_vote(host: HostFacts) -> bool:
+        return bool(logs.logged_lines(host, directories(site, MASTER, "log_dir"), MASTER, [REPLICA["votes"]]))
+
+    votes = online.examine(logs_its_vote)
+    with masters_of(site) as masters:
+        return [
+            master.name
+            for master in masters.masters
+            if master.name in votes
+            if votes[master.name] is True or master.metrics().get("registrar/log/recovered")
+        ]
+
+
+def fencing_order(
+    ensemble: MasterEnsemble, leaving: Sequence[HostParameters], voting: Collection[str] = ()
+) -> list[HostParameters]:
     """Return the order in which running and stopped masters leave, so that there is at most one election.
 
     Stopped ones come first, so that a rerun gives a master that is fenced already its successor before the next one
-    stops. The leader comes last, and so does a master that does not answer: it may lead.
+    stops. Those that are not `voting` follow, because the others keep the quorum until they have a successor. The
+    leader comes last, and so does a master that does not answer: it may lead.
     """
 
     def rank(host: HostParameters) -> int:
         if ensemble.presence(host.name) is Presence.ABSENT:
             return 0
         view = ensemble.answering.get(host.name)
-        return 1 if view is not None and not view.elected else 2
+        if view is None or view.elected:
+            return 3
+        return 2 if host.name in voting else 1
 
     return sorted(leaving, key=rank)
 

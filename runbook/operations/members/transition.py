@@ -80,11 +80,16 @@ class EnsembleStage:
 
 @dataclass(frozen=True)
 class Transition:
-    """The change from the site `previous` to `site`. `lost`: the names of former hosts that will never run again."""
+    """The change from the site `previous` to `site`.
+
+    lost: the names of former hosts that will never run again.
+    order: the names of ZooKeeper members that join or leave, if the state of the ensemble decides who goes first.
+    """
 
     previous: Site
     site: Site
     lost: frozenset[str] = frozenset()
+    order: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, site: Site, previous_file: object, lost: object) -> Transition:
@@ -141,17 +146,20 @@ class Transition:
     def stages(self) -> list[EnsembleStage]:
         """The changes of the ensemble: successors of lost members, further members, then removals.
 
-        Each changes one member, so that any majority before it shares a member with any majority after it. Members
-        leave in the reverse order of joining: the inverse of an interrupted change passes through the same ensembles.
+        Each changes one member, so that any majority before it shares a member with any majority after it. Without
+        an `order`, members join by ascending myid and leave in the reverse order, the lost ones first.
         """
+        rank = {name: position for position, name in enumerate(self.order)}
         members, stages = self.previous.having("zookeeper"), []
         leaving = {host.myid: host for host in self.leaving("zookeeper")}
-        for host in sorted(self.joining("zookeeper"), key=lambda host: (host.myid not in leaving, host.myid)):
+        joining = sorted(self.joining("zookeeper"), key=lambda host: (rank.get(host.name, 0), host.myid))
+        for host in sorted(joining, key=lambda host: host.myid not in leaving):
             lost = [old.myid for old in leaving.values() if old.name in self.lost and old.observer == host.observer]
             predecessor = lost[0] if lost and host.myid not in leaving else host.myid
             stages.append(EnsembleStage(members, host, leaving.pop(predecessor, None)))
             members = stages[-1].after
-        for host in sorted(leaving.values(), key=lambda host: (host.name in self.lost, host.myid), reverse=True):
+        removed = sorted(leaving.values(), key=lambda host: (host.name in self.lost, host.myid), reverse=True)
+        for host in sorted(removed, key=lambda host: rank.get(host.name, 0)):
             stages.append(EnsembleStage(members, leaving=host))
             members = stages[-1].after
         return stages
