@@ -44,6 +44,9 @@ class Outcome(StrEnum):
         return self in (Outcome.SKIPPED, Outcome.NOT_EVALUATED, Outcome.PARTIAL)
 
 
+INTERRUPTED = "interrupted"
+"""How the outcome `died` is shown for a run that was asked to stop, and did so at a safe point."""
+
 EXIT_STATUSES = {Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
 """Exit statuses of the command by outcome; 0 for other outcomes."""
 

@@ -87,6 +87,16 @@ def robust_output() -> Iterator[None]:
         sys.exit(1)
 
 
+def write_to_terminal(text: str) -> None:
+    """Write to the descriptor of standard error, unless it is closed.
+
+    A signal handler may call this, whereas print() fails if the signal has interrupted another print(). The text of a
+    kernel also reaches the terminal of its launcher.
+    """
+    with contextlib.suppress(OSError):  # the terminal may be gone
+        os.write(2, text.encode())
+
+
 def print_note(text: str) -> None:
     """Print a note on standard error."""
     print(text.translate(VISIBLE), file=sys.stderr, flush=True)

@@ -57,9 +57,9 @@ def _outputs(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> P
 
 def _outcome(text: str) -> str:
     """Return the outcome that a text names, in any case and with - or _ for a blank. Raises BadParameter."""
-    from runbook.outcomes import Outcome
+    from runbook.outcomes import INTERRUPTED, Outcome
 
-    known = [*map(str, Outcome)]
+    known = [*map(str, Outcome), INTERRUPTED]
     if (outcome := re.sub("[-_]", " ", text.lower())) not in known:
         raise click.BadParameter(f"{text!r} is not an outcome; known: {', '.join(known)}")
     return outcome
@@ -197,7 +197,7 @@ def _aligned(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
 def _cells(row: RecordRow) -> tuple[object, ...]:
     if row.problem:
         return row.record, "", row.problem
-    outcome = row.outcome if row.closed else "(not closed)"
+    outcome = row.outcome_text if row.closed else "(not closed)"
     ran = ",".join(dict.fromkeys(row.chapters))  # numbers of chapters, or the name of an operation
     ran += " (limited)" * row.limited
     return row.record, row.mode, outcome, ran, *(getattr(row, name) for name in COUNTS), row.operator

@@ -10,7 +10,16 @@ from pathlib import Path
 
 import click
 
-from runbook.cli.common import DIRECTORY, FILE, flag_of, mode_option, names_option, site_argument, ssh_config_option
+from runbook.cli.common import (
+    DIRECTORY,
+    FILE,
+    flag_of,
+    mode_option,
+    names_option,
+    print_briefing,
+    site_argument,
+    ssh_config_option,
+)
 from runbook.cli.path_types import PATH_TEXT
 from runbook.cli.running import given_options
 
@@ -43,6 +52,7 @@ def open(
     ends it and closes the record with its report.
     """
     from runbook.pages import start
+    from runbook.records import record
     from runbook.remote.modes import Mode
     from runbook.workspace import server
     from runbook.workspace.state import StatusPanel
@@ -61,7 +71,12 @@ def open(
         show=click.echo,
         status=status,
     )
-    click.echo(directory or "no chapter was run: there is no record")
+    if directory is None:
+        click.echo("no chapter was run: there is no record")
+    elif (history := record.history_of(directory)).interruption:
+        print_briefing(directory, history)  # what was rolled back
+    else:
+        click.echo(directory)
 
 
 @click.command()

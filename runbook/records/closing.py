@@ -123,12 +123,21 @@ def close_dead(outputs: Path, site: Site | None = None) -> Iterator[tuple[Path, 
                 yield directory, evidence
 
 
-def _evidence_of_death(directory: Path) -> str | None:
+def close_as_last_process(directory: Path, notify: str | None) -> None:
+    """In a kernel whose launcher was killed: close the record, unless it is closed or another kernel still runs.
+
+    `notify` is the command of the site. Raises RecordError.
+    """
+    if not record.is_closed(directory) and (evidence := _evidence_of_death(directory, ProcessIdentity.here())):
+        close_abandoned(directory, evidence, notify)
+
+
+def _evidence_of_death(directory: Path, apart_from: ProcessIdentity | None = None) -> str | None:
     """Return the evidence that all processes writing the record have ended; None if any may still be running."""
     try:
         entries = journal.read(directory / journal.NAME)
-        starts = [entry for entry in entries if "process" in entry]
-        ends = [ProcessIdentity(**entry["process"]).ended() for entry in starts]
+        processes = [ProcessIdentity(**entry["process"]) for entry in entries if "process" in entry]
+        ends = [process.ended() for process in processes if process != apart_from]
     except (OSError, RecordError, *journal.MALFORMED):
         return None
     if not ends or None in ends:
@@ -145,8 +154,9 @@ def resumable(directory: Path) -> History:
 
     if record.is_record(directory) and not record.is_closed(directory) and record.claim(directory):
         record.release(directory)
-        # the kernels of a killed rollout end themselves when they notice it (ipykernel's parent poller: every second)
-        if evidence := poll(lambda: _evidence_of_death(directory), seconds=KERNELS_END):
+        # The kernels of a killed rollout end by themselves, and that of an apply closes the record.
+        evidence = poll(lambda: _evidence_of_death(directory), seconds=KERNELS_END)
+        if evidence and not record.is_closed(directory):
             close_abandoned(directory, evidence)
     verified = verification.verify(directory)
     if not verified.ok:

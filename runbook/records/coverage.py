@@ -67,9 +67,9 @@ class Coverage:
         omitted: dict[str, list[str]] = {}
         shown: dict[str, list[SectionHistory]] = {}
         for section in (section for chapter in chapters for section in last_runs(chapter.counted)):
-            if section.number and section.omissions and not section.outcome.is_failure:
+            if section.name and section.omissions and not section.outcome.is_failure:
                 kind = section.worst if section.worst.is_omission else Outcome.PARTIAL
-                omitted.setdefault(kind.value, []).append(section.number)
+                omitted.setdefault(kind.value, []).append(section.name)
                 word = section.outcome_text if section.outcome is kind else kind.value
                 shown.setdefault(word, []).append(section)
         return cls(
@@ -127,7 +127,7 @@ def _explain(sections: Iterable[SectionHistory]) -> list[str]:
     by_reason: dict[str, list[str]] = {}
     for section in sections:
         reason = textwrap.shorten("; ".join(section.reasons) or section.omissions, REASON_WIDTH, placeholder=" …")
-        by_reason.setdefault(reason, []).append(section.number)
+        by_reason.setdefault(reason, []).append(section.name)
     groups = list(by_reason.items())
     lines = [f"{named('section', numbers)}: {reason}" for reason, numbers in groups[:REASONS]]
     if others := [number for _, numbers in groups[REASONS:] for number in numbers]:

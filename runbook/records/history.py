@@ -44,6 +44,7 @@ class ChapterHistory:
     `not_run` has the numbers of the sections that are outside the range, or whose cells were not run. It is None if a
     chapter that was opened by hand does not report them. `format` is that of the record.
     `standing` is its last account of what it has changed (`runbook.remote.changing.record_standing`).
+    `interruption` names the request after which it stopped at a safe point, since format 7.
     """
 
     number: str
@@ -59,6 +60,20 @@ class ChapterHistory:
     not_run: list[str] | None = None
     format: int = 4
     standing: Sequence[str] = ()
+    interruption: str | None = None
+
+    @property
+    def outcome_text(self) -> str:
+        """The outcome as it is shown: `interrupted` in place of `died`, after a clean stop."""
+        if self.outcome is Outcome.DIED and self.interruption:
+            return outcomes.INTERRUPTED
+        return self.outcome.value
+
+    def set_interruption(self, reason: str | None) -> None:
+        """Set `interruption`, and mark the section that it has cut short."""
+        self.interruption = reason
+        if (last := self.last_section) and last.outcome is Outcome.DIED:
+            last.is_interrupted = reason is not None
 
     @property
     def counted(self) -> list[SectionHistory]:
@@ -85,7 +100,7 @@ class ChapterHistory:
         """
         sections = [section for section in self.sections if section.attempt == self.attempt]
         if self.format >= 6:
-            sections = [section for section in sections if section.number]
+            sections = [section for section in sections if section.name]
         return sections[-1] if sections else None
 
     @property
@@ -115,7 +130,7 @@ class ChapterHistory:
         if last is not None and last.outcome is Outcome.FAILED:
             self.outcome, self.reason = Outcome.FAILED, last.error
         else:
-            self.outcome, self.reason = Outcome.DIED, NO_END
+            self.outcome, self.reason = Outcome.DIED, self.interruption or NO_END
 
 
 @dataclass(frozen=True)
@@ -173,6 +188,7 @@ class History:
     """By attempt, the parameter `file`, its git `commit` and whether it was `dirty`; since format 6."""
     scripts: dict[str, str] = field(default_factory=dict, repr=False)
     """The text of each script and request by its key, since format 6 (`runbook.remote.executions`)."""
+    _is_signalled: bool = field(default=False, init=False, repr=False)
     _machines: Machines | None = field(default=None, init=False, repr=False, compare=False)
 
     @classmethod
@@ -220,9 +236,23 @@ class History:
     @property
     def outcome(self) -> Outcome:
         """The worst outcome of the chapters; `died` if the rollout was stopped or no chapter was started."""
-        if self.stopped or not self.chapters:
+        if self.stopped or not self.chapters or any(chapter.interruption for chapter in self.last_runs):
             return Outcome.DIED
         return outcomes.worst(chapter.outcome for chapter in self.last_runs)
+
+    @property
+    def interruption(self) -> str | None:
+        """The request after which the run stopped cleanly; None without one, or if a chapter reported nothing."""
+        if any(chapter.outcome_text == Outcome.DIED for chapter in self.last_runs):
+            return None
+        if self._is_signalled:
+            return self.stopped
+        return next((chapter.interruption for chapter in self.last_runs if chapter.interruption), None)
+
+    @property
+    def outcome_text(self) -> str:
+        """The outcome as it is shown: `interrupted` in place of `died`, after a clean stop."""
+        return outcomes.INTERRUPTED if self.interruption else self.outcome.value
 
     @property
     def unknown(self) -> list[str]:
@@ -264,7 +294,7 @@ class History:
         return [line for chapter in self.last_runs for line in self._standing_of(chapter)] + self._open_restarts()
 
     def _standing_of(self, chapter: ChapterHistory) -> Sequence[str]:
-        if self.stopped or chapter.outcome is Outcome.DIED:
+        if self.stopped or chapter.interruption or chapter.outcome is Outcome.DIED:
             return chapter.standing
         return ()
 
@@ -366,7 +396,7 @@ class History:
                 self._begin_attempt(1, entry)
             case "attempt_started":
                 self._conclude()
-                self.stopped, self.closed = None, False
+                self.stopped, self.closed, self._is_signalled = None, False, False
                 self.results = []
                 self.conclusion = {}
                 self.earlier_notes = set(self.notes)
@@ -396,7 +426,9 @@ class History:
             case "record_closed":
                 self.closed = True
             case "stopped":
-                self.stopped = entry["reason"]
+                self.stopped, self._is_signalled = entry["reason"], entry.get("interrupted", False)
+            case "interrupted":
+                self._chapter(entry).set_interruption(entry["reason"])
             case "note":
                 lock_notes.add(self.notes, entry["text"])
                 self.note_levels[entry["text"]] = entry.get("level", "note")
@@ -417,12 +449,13 @@ class History:
                 chapter.outcome, chapter.finished = Outcome(entry["outcome"]), True
                 chapter.reason, chapter.seconds = entry.get("reason"), entry.get("seconds")
                 chapter.not_run = entry.get("not_run", chapter.not_run)
+                chapter.set_interruption(entry.get("interruption"))
             case "section_skipped" if entry.get("outside", entry["reason"].startswith("outside")):  # format 3: no flag
                 chapter = self._chapter(entry)
                 chapter.not_run = [*(chapter.not_run or ()), entry["section"]]
             case "section_started":
                 chapter = self._chapter(entry)
-                section = SectionHistory(entry["section"], entry["title"], chapter.mode, started=entry["time"])
+                section = SectionHistory(entry["section"] or "", entry["title"], chapter.mode, started=entry["time"])
                 section.attempt, section.call = chapter.attempt, entry.get("call", "")
                 chapter.sections.append(section)
             case "section_finished":
@@ -467,7 +500,8 @@ class History:
     def _section(self, entry: Entry) -> SectionHistory:
         chapter, number = self._chapter(entry), entry["section"] or ""
         last = chapter.sections[-1] if chapter.sections else None
-        if last is None or (last.number, last.attempt) != (number, chapter.attempt):
+        is_ended_cell = last is not None and not last.number and last.seconds is not None
+        if last is None or is_ended_cell or (last.number, last.attempt) != (number, chapter.attempt):
             # events between two sections: there will be no `section_finished`
             last = SectionHistory(number, "", chapter.mode, Outcome.OK, attempt=chapter.attempt)
             chapter.sections.append(last)

@@ -13,7 +13,7 @@ import msgspec
 
 from runbook._util.decoding import from_json
 from runbook.errors import RecordError
-from runbook.outcomes import Outcome
+from runbook.outcomes import INTERRUPTED, Outcome
 from runbook.records import files, journal, record, record_json
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED
@@ -45,6 +45,12 @@ class RecordRow(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
     seal: str = ""
     limited: bool = False
+    interrupted: bool = False
+
+    @property
+    def outcome_text(self) -> str:
+        """The outcome as it is shown: `interrupted` in place of `died`, after a clean stop."""
+        return INTERRUPTED if self.interrupted else self.outcome
 
 
 class _ListedStep(msgspec.Struct):
@@ -82,6 +88,7 @@ class _ListedRecord(msgspec.Struct):
     checks: int
     chapters: list[_ListedChapter]
     scope: _ListedScope = msgspec.field(default_factory=_ListedScope)
+    interrupted: bool = False
 
 
 def rows(outputs: Path, known: Mapping[str, RecordRow]) -> list[RecordRow]:
@@ -136,6 +143,7 @@ def _of_content(name: str, content: _ListedRecord, closed: bool, seal: str) -> R
         closed=closed,
         seal=seal,
         limited=not (content.scope.whole or content.scope.operation),
+        interrupted=content.interrupted and closed,
     )
 
 
@@ -155,9 +163,10 @@ def matches(
     until: datetime | None = None,
 ) -> bool:
     """Return whether a record meets all criteria that are given. One that cannot be read meets none."""
-    given = {"site": site, "mode": mode, "outcome": outcome}
+    given = {"site": site, "mode": mode}
     return (
-        all(value in (None, getattr(row, name)) for name, value in given.items())
+        outcome in (None, row.outcome, row.outcome_text)
+        and all(value in (None, getattr(row, name)) for name, value in given.items())
         and (host is None or host in row.hosts)
         and (since is None or bool(row.started and datetime.fromisoformat(row.started) >= since))
         and (until is None or bool(row.started and datetime.fromisoformat(row.started) < until))

@@ -21,6 +21,7 @@ WORDS: Mapping[int, Mapping[str, str]] = {
     4: {},
     5: {},
     6: {},
+    7: {},
 }
 """The wording that each format used for today's terms. Old records must be derived with it, or they appear modified."""
 
@@ -48,6 +49,7 @@ def derive(history: History, text: bytes, hashes: Mapping[str, str], previous: o
         "mode": opened["mode"],
         **(_since_format_4(history) if history.format >= 4 else {}),
         "stopped": history.stopped,
+        **({"interrupted": history.interruption is not None} if history.format >= 7 else {}),
         "operator": opened["operator"],
         **{name: opened[name] for name in ("version",) if name in opened},
         "commit": opened["commit"],

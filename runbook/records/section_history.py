@@ -18,11 +18,13 @@ from runbook.remote.modes import DOES_NOT_APPLY, Mode, Verdict
 class SectionHistory:
     """One run of a section. `number` is empty for events outside any section.
 
+    Since format 7, those of one cell form a section with a `title` and a `call`, which counts like any other.
+
     `drift` is the message of the DriftFound error that ended the section, if any. `attempt` counts from 1.
     `call` identifies the method and its arguments, since format 4: sections may share a number and a title.
     `expected` has the gates that a plan foresees. `failure` has the parts of `error`, if the record has them.
     `begun` has the hosts on which a change was started, `begun_at` the times by host and label.
-    `executions` are its scripts and requests.
+    `executions` are its scripts and requests. `is_interrupted`: a stop of its chapter has cut it short.
     """
 
     number: str
@@ -43,6 +45,7 @@ class SectionHistory:
     begun: set[str] = field(default_factory=set, kw_only=True)
     begun_at: dict[tuple[str, str], str] = field(default_factory=dict, kw_only=True, repr=False)
     executions: ExecutionLog = field(default_factory=ExecutionLog, kw_only=True, repr=False)
+    is_interrupted: bool = field(default=False, kw_only=True)
     _of_steps: dict[int, tuple[Execution, ...]] = field(default_factory=dict, repr=False, kw_only=True)
     _awaited: dict[tuple[str, str], None] = field(default_factory=dict, repr=False)
 
@@ -77,6 +80,11 @@ class SectionHistory:
             if self.steps[position]["host"] in hosts and result_of(self.steps[position]) == result_of(step)
             for execution in executions
         ]
+
+    @property
+    def name(self) -> str:
+        """The number, or the title of a cell's section. Empty for what a chapter does between its sections."""
+        return self.number or self.title
 
     @property
     def ended_well(self) -> bool:
@@ -122,6 +130,8 @@ class SectionHistory:
 
         `does not apply`: the section has only such checks. `does not hold yet`: a check fails, which a plan tolerates.
         """
+        if self.is_interrupted:
+            return outcomes.INTERRUPTED
         verdicts = set(map(outcomes.verdict_text, self.checks))
         if self.outcome is Outcome.NOT_EVALUATED and verdicts == {DOES_NOT_APPLY}:
             return DOES_NOT_APPLY

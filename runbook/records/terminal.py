@@ -103,6 +103,7 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
         "started": history.started,
         "finished": history.finished,
         "stopped": history.stopped,
+        "interrupted": history.interruption is not None,
         "scope": str(coverage),
         "limits": [*coverage.left_out(), *history.unfinished, *history.standing],
         "notes": history.notes,
@@ -120,7 +121,7 @@ def _script_rows(section: SectionHistory, selected: SelectedEvents, selection: S
 def heading(history: History) -> Iterator[Text]:
     """Yield the lines that identify a record."""
     opened = history.opened
-    yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome))
+    yield Text.assemble(f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _marked(history.outcome_text))
     software = f" with runbook {opened.get('version', '')}".rstrip()
     if opened["commit"]:
         software += f" (commit {opened['commit'][:12]})"
@@ -138,15 +139,15 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
     yield from map(Text, (f"scope: {coverage}", *coverage.left_out(), *history.unfinished))
     for note in dict.fromkeys(history.notes):
         yield Text(f"note: {note}")
-    if history.stopped:
-        yield Text(f"stopped: {history.stopped}", "bold red")
+    if reason := history.stopped or history.interruption:
+        yield Text(f"stopped: {reason}", "bold red")
     yield from map(Text, history.standing)
     for chapter in history.chapters:
         shown = [text for section in chapter.sections for text in _section(section, selection, history.hosts)]
         whole = not (selection.changed or selection.failed)
         if shown or whole or (selection.failed and chapter.outcome.is_failure):
             yield Text()
-            yield _heading(f"{chapter.number} {chapter.title}", chapter.outcome, chapter.seconds)
+            yield _heading(f"{chapter.number} {chapter.title}", chapter.outcome_text, chapter.seconds)
             if chapter.reason:
                 yield _indented(chapter.reason, 2)
             yield from shown
@@ -156,7 +157,7 @@ def _section(section: SectionHistory, selection: Selection, order: Sequence[str]
     if (selected := selection.of(section)) is None:
         return
     steps, checks, gates, unknown = selected
-    title = f"{section.number} {section.title}" if section.number else "between the sections"
+    title = f"{section.number} {section.title}".strip() or "between the sections"
     title += f", attempt {section.attempt}" if section.attempt > 1 else ""
     yield Text("  ") + _heading(title, section.outcome_text, section.seconds)
     for step, hosts in alike(steps, order):

@@ -4,7 +4,7 @@ start              begin a rollout, or continue one that failed
 request            the typed options of a rollout
 preparation        choose the notebooks, validate and hash, before there is a record
 run, notebooks     run the chosen notebooks in order
-kernels/           papermill's engine: a kernel for each notebook, masked secrets, true cell states
+kernels/           papermill's engine: a kernel for each notebook, masked secrets, true cell states, how it stops
 resuming/          the chosen sections and hosts, and what an earlier attempt completed
 approvals/         how gates are answered
 locks/             one `apply` of a cluster at a time

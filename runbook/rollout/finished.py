@@ -52,6 +52,7 @@ class Finished:
             "outcome": history.outcome,
             "status": self.status,
             "stopped": history.stopped,
+            "interrupted": history.interruption is not None,
             "counts": history.counts,
             "chapters": [
                 {"number": chapter.number, "title": chapter.title, "outcome": chapter.outcome}

@@ -6,14 +6,14 @@ nothing is being changed. The rollout also polls for each signal: Python discard
 
 from __future__ import annotations
 
-import os
 import signal
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from types import FrameType
 from typing import TYPE_CHECKING
 
+from runbook._util.stdio import write_to_terminal
 from runbook.rollout import signals
 
 if TYPE_CHECKING:
@@ -27,8 +27,6 @@ CLOSING = (
     "ending the chapter and closing the record; wait a moment. If you kill the process (SIGKILL), the next `runbook` "
     "command closes the record.\n"
 )
-_ECHO = 0.05
-"""Seconds within which a second signal is the first one again: timeout(1) sends it to a process and to its group."""
 
 
 class Interrupted(KeyboardInterrupt):
@@ -68,7 +66,7 @@ class Stop:
 
     @contextmanager
     def passed_to(self, kernel: NotebookKernel | None) -> Iterator[None]:
-        """During the `with` block, the first signal only interrupts this kernel, which finds the safe point."""
+        """During the `with` block, the first signal only asks this kernel to stop (`kernels/stopping.py`)."""
         self._kernel = kernel
         try:
             yield
@@ -79,26 +77,20 @@ class Stop:
         """Take a signal. Raises Interrupted if it aborts the rollout."""
         is_first = not self._number
         if self._is_held:
-            _tell(CLOSING)
+            write_to_terminal(CLOSING)
             return
         if is_first:
             self._number, self._received_at = number, time.monotonic()
         if is_first and self._kernel is not None:
             self._kernel.interrupt()
-            _tell(STOPPING)
+            write_to_terminal(STOPPING)
             return
-        # A terminal that closes sends SIGHUP twice, by the kernel and by the shell.
-        if not is_first and (number == signal.SIGHUP or time.monotonic() - self._received_at < _ECHO):
+        if not is_first and signals.is_echo(number, self._received_at):
             return
         self._is_aborted = True
         if not is_first and self._kernel is not None:
             self._kernel.abort()
         self.raise_if_requested()
-
-
-def _tell(text: str) -> None:
-    with suppress(OSError):  # the terminal may be gone
-        os.write(2, text.encode())  # print() may fail in a handler: the signal may have interrupted a print()
 
 
 @contextmanager

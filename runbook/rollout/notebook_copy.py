@@ -17,15 +17,16 @@ SESSION = "JPY_SESSION_NAME"
 """Environment variable of a Jupyter kernel with the path of its notebook (jupyter_server, `get_kernel_env`)."""
 
 
-def keep(directory: Path, chapter: str, note: Callable[[str], None]) -> None:
+def keep(directory: Path, chapter: str, note: Callable[[str], None], path: Path | None = None) -> None:
     """Copy the notebook that runs in this Jupyter kernel to a record, with secrets masked.
 
     Jupyter writes a notebook to its file from time to time, so that the copy may lack the last outputs: a note states
     when the file was written, or why there is no copy. Does nothing in a process that is not a Jupyter kernel.
+    `path` is the result of an earlier `find`.
     """
     if not is_kernel():
         return
-    path = find()
+    path = path or find()
     if path is None:
         note("the record has no notebook: its file could not be found")
         return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -39,7 +40,9 @@ class Recording:
         self.history = History()  # set when the record is closed
         self.journal = record.journal_of(directory)
         self._owned = owned
+        self._notebook = notebook_copy.find()  # papermill may have ended when the record is closed
         self._renewed_at = time.monotonic()
+        self._taking_over = threading.Lock()
 
     @classmethod
     def open(
@@ -124,6 +127,17 @@ class Recording:
             self._renewed_at = time.monotonic()
             self.lock.renew()
 
+    def take_over_lock(self) -> None:
+        """Take the lock if this kernel has inherited it from a rollout that has ended. Any thread may call this.
+
+        Raises LockHeld if another apply was faster, and LockUnavailable.
+        """
+        with self._taking_over:
+            if self.lock is None and self._mode is Mode.APPLY and not is_inherited(self._site):
+                lock = SiteLock(self._site, Holder.here(record.name_of(self.directory)), self.note)
+                lock.take()
+                self.lock = lock
+
     def check_lock(self) -> None:
         """Raise LockHeld or LockUnavailable unless a change may be made now (`SiteLock.check`).
 
@@ -141,7 +155,7 @@ class Recording:
         """
         try:
             if self._owned and chapter is not None:
-                notebook_copy.keep(self.directory, chapter, self.note)
+                notebook_copy.keep(self.directory, chapter, self.note, self._notebook)
             self.journal.close()
             if self._owned:
                 self.history = closing.close(self.directory, self._terminal)

@@ -194,7 +194,7 @@ class _Rollout:
             self._run_chapters(listener, {**variables, progress.VARIABLE: listener.address})
             self.stop.raise_if_requested()
         except Interrupted as interrupted:
-            self._record(event="stopped", reason=str(interrupted))
+            self._record(event="stopped", reason=str(interrupted), interrupted=True)
             return 128 + interrupted.signal
         except (LockHeld, LockUnavailable) as error:
             self._record(event="stopped", reason=error.message)
@@ -249,6 +249,7 @@ class _Rollout:
         entries = journal.Tail(self.directory / journal.NAME)
         entries.read()  # skip the entries before this chapter
         reason = None
+        has_timed_out = False
         try:
             RunbookEngine.execute_notebook(
                 nb,
@@ -263,6 +264,7 @@ class _Rollout:
             )
         except (CellTimeoutError, RuntimeError, NoSuchKernel) as error:
             reason = str(error)  # the notebook's metadata are more precise if a cell was run
+            has_timed_out = isinstance(error, CellTimeoutError)
         except (RecordError, Interrupted) as error:
             reason = error.message if isinstance(error, RecordError) else str(error)
             raise
@@ -272,10 +274,18 @@ class _Rollout:
             history.extend(entry for entry in entries.read() if alone or entry.get("chapter") == notebook.number)
             chapter = history.chapters[-1] if history.chapters else ChapterHistory(notebook.number, notebook.name)
             if not chapter.finished:
+                chapter.set_interruption(None if has_timed_out else self._find_interruption(chapter))
                 self._conclude(chapter, nb.metadata.papermill.get("stopped", reason), is_cut=reason is not None)
             _insert_banner(nb, chapter, self.prepared.scopes[notebook].selection())
             files.replace(output, serialize(nb))
         return chapter.outcome
+
+    def _find_interruption(self, chapter: ChapterHistory) -> str | None:
+        """Return the request after which an unfinished chapter has stopped cleanly; None if it has not."""
+        may_have_changes = self.request.mode is Mode.APPLY and bool(chapter.sections)
+        if may_have_changes and not chapter.interruption:  # only its kernel knows whether it reached a safe point
+            return None
+        return self.stop.reason() or chapter.interruption
 
     def _conclude(self, chapter: ChapterHistory, stopped: str | None, *, is_cut: bool) -> None:
         """Record the end of a chapter whose kernel did not do so.
@@ -283,12 +293,15 @@ class _Rollout:
         `is_cut`: its last cell did not end, so the files of a failed section may not have been taken back.
         """
         chapter.conclude()
-        if is_cut or self.request.mode is not Mode.APPLY:  # a failed section does not end a notebook in other modes
+        last = chapter.last_section
+        # In `plan` and `verify` a failed section does not end its notebook, but the error of an own cell does.
+        was_only_shown = self.request.mode is not Mode.APPLY and last is not None and bool(last.number)
+        if is_cut or was_only_shown:
             chapter.outcome = Outcome.DIED
         if chapter.outcome is Outcome.DIED:
-            chapter.reason = stopped or "the notebook ended without the cell that finishes the chapter"
-            last = chapter.last_section
-            if last is not None and last.outcome is Outcome.DIED:
+            unfinished = "the notebook ended without the cell that finishes the chapter"
+            chapter.reason = chapter.interruption or stopped or unfinished
+            if last is not None and last.number and last.outcome is Outcome.DIED:
                 chapter.reason = f"section {last.number}: {chapter.reason}"
         self._record(
             event="chapter_finished",
@@ -297,6 +310,7 @@ class _Rollout:
             title=chapter.title,
             outcome=chapter.outcome,
             reason=chapter.reason,
+            **({"interruption": chapter.interruption} if chapter.interruption else {}),
         )
 
     def _record(self, **event: Any) -> None:
@@ -309,5 +323,5 @@ def _insert_banner(nb: NotebookNode, chapter: ChapterHistory, selection: Mapping
     kind = kinds.get(chapter.outcome, "success")
     lines = filter(None, [chapter.reason, *Summary(chapter, Path(), selection).limits()])
     reason = "".join(f"<br>{html.escape(line)}" for line in lines)
-    text = f'<div class="alert alert-{kind}"><b>Chapter {chapter.number}: {chapter.outcome}</b>{reason}</div>'
+    text = f'<div class="alert alert-{kind}"><b>Chapter {chapter.number}: {chapter.outcome_text}</b>{reason}</div>'
     nb.cells.insert(0, nbformat.v4.new_markdown_cell(text, metadata={"tags": ["runbook-outcome"]}))

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
+from runbook._util.stdio import write_to_terminal
+
 Handler = Callable[[int, FrameType | None], object] | int | None
+_ECHO = 0.05
+"""Seconds within which a second signal is the first one again: timeout(1) sends it to a process and to its group."""
 
 
 def handle(handler: Handler) -> dict[int, Handler]:
@@ -24,6 +28,12 @@ def handle(handler: Handler) -> dict[int, Handler]:
     }
 
 
+def is_echo(number: int, first_at: float) -> bool:
+    """Return whether a signal only repeats the one that arrived at `first_at`, a time of `time.monotonic`."""
+    # A terminal that closes sends SIGHUP twice, by the kernel and by the shell.
+    return number == signal.SIGHUP or time.monotonic() - first_at < _ECHO
+
+
 @contextmanager
 def interrupts_deferred(message: str) -> Iterator[None]:
     """Answer Ctrl-C in the `with` block with `message` on standard error, and raise KeyboardInterrupt at its end."""
@@ -34,7 +44,7 @@ def interrupts_deferred(message: str) -> Iterator[None]:
 
     def explain(number: int, frame: FrameType | None) -> None:
         interrupted.set()
-        os.write(2, f"{message}\n".encode())  # print() may fail in a handler: the signal may have interrupted a print()
+        write_to_terminal(f"{message}\n")
 
     handler = signal.signal(signal.SIGINT, explain)
     try:

@@ -4,6 +4,7 @@
 - `record`: the journal of the open chapter, and its hold on the lock of the cluster
 - `connections`: the hosts, with the approvals and limits of this run
 - `calls`: what `@section` does around a method; `sections`: the start, the errors and the end of a section
+- `own_cells`: steps, checks and gates outside the sections
 - `resuming`: sections that are skipped, and values that outlast an attempt
 - `kept_facts`, `read_ahead`: when a chapter uses the cache of facts
 - `diagnosis`: the causes of a failed section

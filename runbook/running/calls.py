@@ -59,7 +59,7 @@ class SectionMethod:
 def _run_section(run: ChapterRun, number: str, title: str, identity: str, method: Callable[[], Any]) -> Any:
     chapter = run.chapter
     with chapter.section(number, title, identity) as section, LiveView(chapter.mode, section.executions) as view:
-        is_first = len(run.sections.started) == 1
+        is_first = sum(bool(started.number) for started in run.sections.started) == 1
         if is_first:
             run.facts.read_ahead()
         result = _record_result(title, method) if chapter.is_operation else run.facts.call(method)

@@ -10,6 +10,7 @@ from runbook.remote.engine.targets import Targets
 from runbook.remote.engine.undo_log import UndoLog
 from runbook.remote.gates.approval import Approval
 from runbook.remote.hosts import Hosts
+from runbook.rollout.kernels import stopping
 from runbook.rollout.supervision import Supervisor, Terms
 from runbook.running.protocol import Runnable
 from runbook.site import Site
@@ -27,7 +28,7 @@ def hosts_for(chapter: Runnable, site: Site, targets: Targets, terms: Terms, sup
         choices=chapter.choices,
         rolls_back=terms.rolls_back,
         undo=UndoLog(lambda: record.history_of(chapter.directory).undo_log, announces=True),
-        is_stopping=supervisor.is_stopping if supervisor else hosts.is_stopping,
+        is_stopping=stopping.is_requested,
     )
 
 

@@ -10,11 +10,12 @@ from pathlib import Path
 from runbook import events, output, workspace
 from runbook._util.interactive import is_interactive
 from runbook._util.paths import upwards
-from runbook._util.stdio import print_note
+from runbook._util.stdio import print_note, write_to_terminal
 from runbook.outcomes import Outcome
-from runbook.records import record
+from runbook.records import closing, record
 from runbook.records.process import ProcessIdentity
 from runbook.records.stored_scripts import StoredScripts
+from runbook.rollout.kernels import stopping
 from runbook.rollout.progress import Channel
 from runbook.rollout.recording import Recording
 from runbook.running.protocol import Runnable
@@ -22,6 +23,10 @@ from runbook.site.effects import partly_without_effect
 
 RENEWAL = 30.0
 """Seconds between two attempts to take the lock in ZooKeeper while the ensemble does not answer."""
+UNSAFE_LAUNCHER = (
+    "the program that started this kernel does not wait for a rollback: if it is stopped during a restart, the daemon "
+    "may stay down. `runbook apply` and `runbook open` wait"
+)
 
 
 class ChapterRecord:
@@ -34,6 +39,7 @@ class ChapterRecord:
     def __init__(self, chapter: Runnable, observe: Callable[[events.Event], None]) -> None:
         output.keep_all()
         self._chapter = chapter
+        self._was_interrupted = False
         self._opened_at = time.monotonic()
         continued = Path(os.environ[record.VARIABLE]) if record.VARIABLE in os.environ else None
         self._workspace = workspace.chapters(continued) if continued and is_interactive() else None
@@ -82,6 +88,15 @@ class ChapterRecord:
             if is_interactive():  # a rollout shows its notes at the end
                 print_note(note.marked)
 
+    def warn_of_launcher(self) -> None:
+        """Warn, before the first change, that a stop of this kernel may skip a rollback."""
+        note = events.Note.warning(UNSAFE_LAUNCHER)
+        events.emit_note(note)
+        if is_interactive():
+            print_note(note.marked)
+        else:
+            write_to_terminal(f"{note.marked}\n")
+
     def append(self, event: events.Event) -> None:
         """Write an event to the journal. Raises RecordError, except for that of a script."""
         self._scripts.append(event, self._recording.journal)
@@ -94,6 +109,11 @@ class ChapterRecord:
     def renew_lock(self) -> None:
         """Take the lock in ZooKeeper, if that has not been possible so far."""
         self._recording.renew_lock(RENEWAL)
+
+    def take_over_lock(self) -> None:
+        """Take the lock of a rollout that was killed, so that a rollback can end. Raises LockHeld, LockUnavailable."""
+        if self._chapter.takes_lock:
+            self._recording.take_over_lock()
 
     def check_lock(self) -> None:
         """Raise LockHeld if another apply has taken the lock."""
@@ -108,9 +128,24 @@ class ChapterRecord:
             event="chapter_finished", title=chapter.title, mode=chapter.mode, outcome=outcome, seconds=seconds, **fields
         )
 
+    def write_interruption(self, reason: str) -> None:
+        """Record that the chapter has stopped at a safe point, and has rolled back what it could."""
+        events.emit(event="interrupted", reason=reason)
+        self._was_interrupted = True
+
     def close(self) -> None:
         """Close the journal, and release the lock. Raises RecordError."""
         output.report_cut()
         self._unsubscribe()
         self._channel.close()
         self._recording.close(self._chapter.number)
+        if stopping.is_orphaned():
+            closing.close_as_last_process(self.directory, self._chapter.site.notify)
+        if self._was_interrupted and record.is_closed(self.directory):  # no launcher prints the summary
+            self._show_summary()
+
+    def _show_summary(self) -> None:
+        from runbook.rollout.finished import Finished  # imports rich and pandas
+
+        lines = Finished(self.directory, record.history_of(self.directory), status=1).lines()
+        write_to_terminal("".join(f"{line}\n" for line in lines))

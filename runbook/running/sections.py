@@ -90,7 +90,7 @@ class SectionLog:
         for section in self.started[len(earlier) :]:
             if due and section.repeats(due[0]):
                 del due[0]
-        return list(dict.fromkeys(section.number for section in due))
+        return list(dict.fromkeys(section.name for section in due))
 
     def _start(self, section: SectionHistory) -> None:
         is_rerun = any(earlier.number == section.number and earlier.call == section.call for earlier in self.started)
@@ -103,23 +103,27 @@ class SectionLog:
         events.emit(event="section_started", title=section.title, call=section.call)
 
     def _end(self, section: SectionHistory, outcome: Outcome, **more: object) -> None:
-        section.seconds = time.monotonic() - self._began
-        section.outcome = outcomes.worst((section.worst, outcome))
-        omissions = {"omissions": section.omissions} if section.omissions else {}
-        events.emit(
-            event="section_finished",
-            title=section.title,
-            outcome=section.outcome,
-            error=section.error,
-            drift=section.drift,
-            seconds=round(section.seconds, 3),
-            **omissions,
-            **more,
-            **_time_of_readings(),
-        )
+        emit_end(section, outcome, time.monotonic() - self._began, **more, **_time_of_readings())
         self.running = None
         if section.outcome.is_failure and self._chapter.mode is not Mode.APPLY:  # an apply has emptied it already
             cache.close()
+
+
+def emit_end(section: SectionHistory, outcome: Outcome, seconds: float, **more: object) -> None:
+    """Record the end of a section. Its outcome is the worse of `outcome` and that of its events."""
+    section.seconds = seconds
+    section.outcome = outcomes.worst((section.worst, outcome))
+    omissions = {"omissions": section.omissions} if section.omissions else {}
+    events.emit(
+        event="section_finished",
+        title=section.title,
+        outcome=section.outcome,
+        error=section.error,
+        drift=section.drift,
+        seconds=round(seconds, 3),
+        **omissions,
+        **more,
+    )
 
 
 def _time_of_readings() -> dict[str, str]:

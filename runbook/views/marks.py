@@ -53,6 +53,7 @@ MARKS: Mapping[str, Mark] = {
     "drift": Mark("≠", Tone.WARNING),
     "failed": Mark("✗", Tone.BAD),
     "died": Mark("✗", Tone.BAD),
+    "interrupted": Mark("✗", Tone.BAD),
     "skipped": Mark("–", Tone.QUIET),
     "done": Mark("·", Tone.QUIET),
     "partial": Mark("◐", Tone.QUIET),

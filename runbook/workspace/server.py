@@ -1,7 +1,7 @@
 """`runbook open`: JupyterLab on working copies of the notebooks, in the directory of a new record.
 
 JupyterLab runs in this process, which therefore notices its end and closes the record. If the process is killed, its
-Jupyter kernels end as well, and the record can be closed like that of any killed rollout.
+Jupyter kernels stop as well (`rollout/kernels/stopping.py`), and the record is closed like that of a killed rollout.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import time
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -20,6 +21,7 @@ from typing import Any
 from runbook import own
 from runbook._util import sockets
 from runbook._util.paths import upwards
+from runbook._util.stdio import write_to_terminal
 from runbook.records import record
 from runbook.remote.modes import Mode
 from runbook.rollout import signals
@@ -101,11 +103,27 @@ def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) ->
 
 @contextmanager
 def _ended_by_signals(server: Any) -> Iterator[None]:
-    """End the server at the first signal, and ignore later ones: kernels end, and then the record is closed."""
+    """End the server at the first signal. Its shutdown waits for each chapter in mode `apply`, until a second one."""
+    from runbook.rollout.kernels.provisioner import WaitingProvisioner  # a chapter need not load jupyter_client
+
+    first_at: float | None = None
+    applying: list[WaitingProvisioner] = []
 
     def end(number: int, frame: FrameType | None) -> None:
-        signals.handle(signal.SIG_IGN)
-        server.stop(from_signal=True)
+        nonlocal first_at
+        if first_at is None:
+            first_at = time.monotonic()
+            kernels = server.kernel_manager
+            for name in kernels.list_kernel_ids():
+                provisioner = kernels.get_kernel(name).provisioner
+                if isinstance(provisioner, WaitingProvisioner) and provisioner.is_applying:
+                    applying.append(provisioner)
+            if applying:
+                write_to_terminal("ending JupyterLab. A second signal (Ctrl-C) aborts.\n")
+            server.stop(from_signal=True)
+        elif not signals.is_echo(number, first_at):
+            for provisioner in applying:
+                provisioner.signal_group(signal.SIGKILL)
 
     signals.handle(end)
     try:

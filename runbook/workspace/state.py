@@ -48,9 +48,9 @@ class ChapterState:
         """The outcome of the last run, `not finished`, or `not run`."""
         if self.run is None:
             return NOT_RUN
-        if self.run.outcome is Outcome.DIED and not self.run.finished:  # its kernel may still run
+        if self.run.outcome_text == Outcome.DIED and not self.run.finished:  # its kernel may still run
             return NOT_FINISHED
-        return self.run.outcome
+        return self.run.outcome_text
 
     def passed(self, mode: Mode) -> bool:
         """Return whether later chapters can run in `mode`.

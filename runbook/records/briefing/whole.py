@@ -17,7 +17,7 @@ def briefing(record: ShownRecord) -> list[Line]:
         lines = [Line(f"✗ {reason}") for _, reason in history.failures]
         lines.append(Line(f"⚠ this record cannot be summed up ({error!r}): read its report.html", style="yellow"))
     counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in history.counts.items())
-    return [*lines, Line(f"{history.outcome}: {counts}", literal=True), Line(str(record.directory), literal=True)]
+    return [*lines, Line(f"{history.outcome_text}: {counts}", literal=True), Line(str(record.directory), literal=True)]
 
 
 def _parts(record: ShownRecord) -> list[Line]:

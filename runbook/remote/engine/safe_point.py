@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from types import FrameType
+
+from runbook._util.stdio import write_to_terminal
 
 DEFERRED = "stopping at a safe point: a change in progress ends first, with its rollback. Interrupt again to abort.\n"
 
@@ -18,20 +19,41 @@ DEFERRED = "stopping at a safe point: a change in progress ends first, with its 
 class Interruption:
     """Whether a call must begin nothing more.
 
-    is_stopping: asks the rollout, whose signal may not have reached this process.
+    is_stopping: returns whether the process was asked to stop, perhaps before the call began.
     is_deferred: whether a change is in progress. The first signal is then only noted.
     is_noted: whether the call has learnt of the request.
+    is_cleanup: whether the call cleans up after an exception. It then runs to its end.
     """
 
     is_stopping: Callable[[], bool] = lambda: False
     is_deferred: bool = False
     is_noted: bool = False
+    is_cleanup: bool = False
 
     @property
     def is_requested(self) -> bool:
         """Whether the operator has interrupted the run."""
         self.is_noted = self.is_noted or self.is_stopping()
         return self.is_noted
+
+    def note(self) -> bool:
+        """Let the call begin nothing more. Return whether it is safe to raise KeyboardInterrupt at this moment."""
+        self.is_noted = not self.is_cleanup  # Python discards the exception if it is raised in a finalizer
+        return not (self.is_deferred or self.is_cleanup)
+
+
+_running: Interruption | None = None
+"""The outermost call of the main thread."""
+
+
+def request_stop() -> bool:
+    """For the handlers of other signals than SIGINT: `note` the request, and return whether they may interrupt.
+
+    They may not while other code has taken over SIGINT, which is how it protects its work.
+    """
+    if _running is not None:
+        return _running.note()
+    return signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
 
 @contextmanager
@@ -40,27 +62,28 @@ def interruptible(is_stopping: Callable[[], bool] = lambda: False) -> Iterator[I
 
     A call is not interrupted if it is part of another one, or cleans up after an exception.
     """
+    global _running
     is_outermost = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if threading.current_thread() is not threading.main_thread() or not is_outermost:
         yield Interruption()
         return
     is_cleanup = sys.exception() is not None
-    interruption = Interruption() if is_cleanup else Interruption(is_stopping)
+    interruption = Interruption(is_cleanup=True) if is_cleanup else Interruption(is_stopping)
     signals = 0
 
     def handle(number: int, frame: FrameType | None) -> None:
         nonlocal signals
         signals += 1
-        interruption.is_noted = not is_cleanup  # Python discards the exception if it is raised in a finalizer
-        if signals > 1 or not (interruption.is_deferred or is_cleanup):
+        if interruption.note() or signals > 1:
             raise KeyboardInterrupt
-        with suppress(OSError):  # print() may fail in a handler: the signal may have interrupted a print()
-            os.write(2, DEFERRED.encode())
+        write_to_terminal(DEFERRED)
 
-    signal.signal(signal.SIGINT, handle)
     try:
+        _running = interruption
+        signal.signal(signal.SIGINT, handle)
         yield interruption
     finally:
+        _running = None
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if signals or interruption.is_noted:
         raise KeyboardInterrupt

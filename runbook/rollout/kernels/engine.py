@@ -14,8 +14,9 @@ from __future__ import annotations
 
 import ast
 import os
-from collections.abc import Iterable, Mapping
-from contextlib import closing
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,10 @@ from nbformat import NotebookNode
 
 from runbook._util.names import unknown
 from runbook.errors import ParameterError
+from runbook.rollout.kernels import provisioner
 from runbook.rollout.kernels.kernel import NotebookKernel
+
+provisioner.make_default()  # papermill imports this module whichever engine it uses, and has no other hook
 
 
 class RunbookEngine:
@@ -64,7 +68,7 @@ class RunbookEngine:
         )
         state.notebook_start()
         try:
-            with closing(kernel or NotebookKernel(kernel_name, os.environ, output_path, None)) as started:
+            with closing(kernel) if kernel else _own_kernel(kernel_name, output_path) as started:
                 NotebookClient(
                     state,
                     started,
@@ -91,6 +95,17 @@ class RunbookEngine:
         from papermill.utils import nb_language
 
         return str(nb_language(nb, language))
+
+
+@contextmanager
+def _own_kernel(name: str, output_path: str | None) -> Iterator[NotebookKernel]:
+    """Start a kernel for papermill's command. After Ctrl-C, show how the kernel has ended its chapter."""
+    with closing(NotebookKernel(name, os.environ, output_path, None)) as kernel:
+        try:
+            yield kernel
+        except KeyboardInterrupt:
+            sys.stderr.write(kernel.stderr.read_text(encoding="utf-8", errors="replace"))
+            raise
 
 
 def has_parameters(cell: NotebookNode) -> bool:

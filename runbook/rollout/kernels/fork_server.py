@@ -1,8 +1,8 @@
 """A process that forks the Jupyter kernels of a rollout, so that a chapter does not wait for its imports.
 
 The server imports ipykernel, the chapters and their libraries once; a forked kernel shares these modules and nothing
-else. A server belongs to one rollout: it ends when the rollout closes its socket or is killed, and its kernels end with
-it.
+else. A server belongs to one rollout: it ends when the rollout closes its socket or is killed, and its kernels then
+stop (`stopping.py`).
 
 The server never contains a secret. It starts with the variables of `ENVIRONMENT` only, and each kernel reads its own
 environment after the fork, on a socket of its own:
@@ -31,7 +31,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 
-from runbook.rollout.kernels import kernel_app
+from runbook.rollout.kernels import kernel_app, stopping
 from runbook.rollout.startup import skip_iri_grammar
 
 ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR", "PYTHON", "VIRTUAL_ENV", "LD_LIBRARY_")
@@ -304,7 +304,8 @@ def run_kernel(request: Request) -> None:
     """Turn this process, a copy of the server, into a Jupyter kernel as `kernel_app` starts it."""
     arguments = request.accept()
     sys.argv = ["ipykernel_launcher", *arguments]
-    application = kernel_app.application_class().instance(parent_handle=os.getppid())
+    stopping.watch_parent(os.getppid())
+    application = kernel_app.application_class().instance(parent_handle=1)  # ipykernel need not watch it too
     application.initialize(arguments)
     request.ready()
     application.start()

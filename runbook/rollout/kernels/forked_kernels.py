@@ -8,25 +8,16 @@ import math
 import os
 import queue
 import time
-from functools import cache
-from importlib.metadata import entry_points
 from typing import Any, cast
 
 from jupyter_client.asynchronous.client import AsyncKernelClient
-from jupyter_client.provisioning.local_provisioner import LocalProvisioner
 from traitlets import Instance
 
 from runbook.rollout.kernels.fork_server import ForkServer, Kernel, relevant
 from runbook.rollout.kernels.kernelspecs import KERNEL
-
-NAME = "runbook-fork"
-"""The name of the entry point."""
-
-
-@cache  # the search reads the metadata of every installed package
-def is_installed() -> bool:
-    """Return whether jupyter_client finds the provisioner. False if the package was updated but not reinstalled."""
-    return NAME in entry_points(group="jupyter_client.kernel_provisioners").names
+from runbook.rollout.kernels.provisioner import NAME as NAME
+from runbook.rollout.kernels.provisioner import WaitingProvisioner
+from runbook.rollout.kernels.provisioner import is_installed as is_installed
 
 
 class ImpatientClient(AsyncKernelClient):
@@ -51,7 +42,7 @@ class ImpatientClient(AsyncKernelClient):
                 raise RuntimeError(f"Kernel didn't respond in {timeout} seconds")
 
 
-class ForkedProvisioner(LocalProvisioner):
+class ForkedProvisioner(WaitingProvisioner):
     """Forks kernels from `server` if possible; otherwise starts them like jupyter_client's own provisioner."""
 
     server = Instance(ForkServer, allow_none=True)

@@ -7,7 +7,6 @@ import os
 import signal
 from collections.abc import Mapping
 from concurrent import futures
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, cast
 
@@ -15,19 +14,18 @@ from jupyter_client.manager import AsyncKernelManager
 from nbclient.util import run_sync
 
 from runbook._util import sockets
-from runbook.rollout.kernels import forked_kernels
+from runbook.rollout.kernels import forked_kernels, stopping
 from runbook.rollout.kernels.fork_server import ForkServer
 from runbook.rollout.kernels.kernelspecs import OwnPython
+from runbook.rollout.kernels.provisioner import WaitingProvisioner
 
 ARGUMENTS = (
     "--IPKernelApp.exec_lines=import runbook.output; runbook.output.keep_all()",  # so that no output is lost
     "--HistoryManager.hist_file=:memory:",  # as nbclient does
 )
 """The options of a Python kernel."""
-
-CLOSING = 600.0
-"""Seconds that an interrupted kernel gets to end by itself. It gets SIGTERM after half of them."""
-_USUAL_CLOSING = 5.0  # the default of jupyter_client
+CLOSING = stopping.TIMEOUT
+"""Seconds that a kernel gets to stop at a safe point."""
 
 
 class NotebookKernel:
@@ -61,22 +59,21 @@ class NotebookKernel:
         return self._started.result()
 
     def interrupt(self) -> None:
-        """Interrupt the running cell, and let the kernel take its time to close its chapter."""
-        self._interrupt(CLOSING)
+        """Ask the kernel to stop at a safe point; without an open chapter, interrupt its cell. Waits for nothing."""
+        provisioner = self._provisioner()
+        if provisioner is not None and not provisioner.request_stop():
+            provisioner.signal_group(signal.SIGINT)
 
     def abort(self) -> None:
-        """Interrupt it again, and leave it only the usual seconds until it is killed."""
-        self._interrupt(_USUAL_CLOSING)
+        """Kill the kernel. Waits for nothing."""
+        if provisioner := self._provisioner():
+            provisioner.signal_group(signal.SIGKILL)
 
-    def _interrupt(self, patience: float) -> None:
-        """A signal handler calls this, so it waits for nothing."""
+    def _provisioner(self) -> WaitingProvisioner | None:
         if not self._started.done() or self._started.exception() is not None:
-            return
-        manager = self._started.result()
-        manager.shutdown_wait_time = patience
-        if group := getattr(manager.provisioner, "pgid", None):
-            with suppress(ProcessLookupError):  # it has ended
-                os.killpg(group, signal.SIGINT)
+            return None
+        provisioner = self._started.result().provisioner
+        return provisioner if isinstance(provisioner, WaitingProvisioner) else None
 
     def last_words(self) -> list[str]:
         """Return the last lines of `stderr`, which have the cause if the process ended."""

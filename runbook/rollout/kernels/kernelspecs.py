@@ -7,6 +7,7 @@ import sys
 from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpecManager
 
 from runbook.rollout import startup
+from runbook.rollout.kernels import provisioner
 
 KERNEL = [sys.executable, "-P", "-m", "runbook.rollout.kernels.kernel_app"]
 """The command of a kernel. `-P` keeps files of the working directory from replacing this package or a library."""
@@ -27,6 +28,7 @@ class OwnPython(KernelSpecManager):
             spec = KernelSpec(resource_dir=RESOURCES, **get_kernel_dict())
             spec.argv = [*KERNEL, "-f", "{connection_file}", f"--ext={startup.__name__}"]
             # The operator may have another default, which starts kernels elsewhere.
-            spec.metadata["kernel_provisioner"] = {"provisioner_name": "local-provisioner"}
+            name = provisioner.NAME if provisioner.is_installed() else provisioner.LOCAL
+            spec.metadata["kernel_provisioner"] = {"provisioner_name": name}
             return spec
         return super().get_kernel_spec(kernel_name)

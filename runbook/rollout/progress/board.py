@@ -20,7 +20,7 @@ from rich.text import Text
 from runbook._util.wording import chapter_heading, clock, plural
 from runbook.outcomes import Outcome
 from runbook.records.journal import Entry
-from runbook.rollout.progress.lines import Describe, InOrder, coloured, verbose_lines
+from runbook.rollout.progress.lines import Describe, InOrder, chapter_outcome, coloured, section_heading, verbose_lines
 
 HOSTS = 8
 """Maximum number of rows for hosts. What is higher than the screen cannot be erased."""
@@ -33,6 +33,7 @@ class _Chapter:
     began: float
     ended: float | None = None
     outcome: Outcome | None = None
+    outcome_text: str = ""
     section: str = ""
 
 
@@ -60,8 +61,9 @@ class Board:
                     self._clear_hosts(entry)
                     if chapter:
                         chapter.ended, chapter.outcome = time.monotonic(), Outcome(entry["outcome"])
+                        chapter.outcome_text = chapter_outcome(entry)
                 case "section_started" if chapter:
-                    chapter.section = f"{entry['section']} {entry['title']}"
+                    chapter.section = section_heading(entry)
                 case "section_finished":
                     self._clear_hosts(entry)
                     if chapter:
@@ -93,7 +95,9 @@ class Board:
         table = Table.grid(padding=(0, 2))
         for chapter in self._chapters:
             elapsed = (chapter.ended or time.monotonic()) - chapter.began
-            state = coloured(chapter.outcome) if chapter.outcome else Spinner("dots", Text(chapter.section))
+            state: Text | Spinner = Spinner("dots", Text(chapter.section))
+            if chapter.outcome:
+                state = coloured(chapter.outcome, chapter.outcome_text)
             table.add_row(Text(chapter.title), clock(elapsed), state)
         return table
 

@@ -58,8 +58,7 @@ class BriefLines:
         if is_break or time.monotonic() - self._held_since >= HELD:
             yield from self._release()
         if event == "chapter_finished":
-            outcome = Outcome(entry["outcome"])
-            yield coloured(outcome, chapter_ending(entry["chapter"], entry.get("title", ""), outcome))
+            yield coloured(Outcome(entry["outcome"]), _chapter_ending(entry))
         yield from self._urgent(entry)
 
     def _hold(self, step: Entry) -> None:
@@ -92,11 +91,10 @@ def line_of(entry: Entry) -> Text | None:
             outcome = Outcome(entry["outcome"])
             reason = f": {entry['reason']}" if outcome is Outcome.DIED else ""  # a failure was shown with its section
             remarks = f" ({'; '.join(entry['remarks'])})" if entry.get("remarks") else ""
-            ending = chapter_ending(entry["chapter"], entry.get("title", ""), outcome)
-            return coloured(outcome, f"{ending}{reason}{remarks}")
+            return coloured(outcome, f"{_chapter_ending(entry)}{reason}{remarks}")
         case "section_finished":
             outcome = Outcome(entry["outcome"])
-            text = f"  {entry['section']} {entry['title']}: {_section_ending(entry)} ({duration(entry['seconds'])})"
+            text = f"  {section_heading(entry)}: {_section_ending(entry)} ({duration(entry['seconds'])})"
             return coloured(outcome, text)
         case "section_skipped":
             return Text(f"  {entry['section']} {entry['title']}: {entry['reason']}", style="dim")
@@ -115,6 +113,22 @@ def line_of(entry: Entry) -> Text | None:
         case "stopped":
             return Text(f"stopped: {entry['reason']}", style="bold red")
     return None
+
+
+def section_heading(entry: Entry) -> str:
+    """Return the number and the title of a section's entry. A cell's section has only a title."""
+    return " ".join(filter(None, [entry["section"], entry["title"]]))
+
+
+def chapter_outcome(entry: Entry) -> str:
+    """Return the outcome of a `chapter_finished` entry as it is shown."""
+    if entry["outcome"] == Outcome.DIED and entry.get("interruption"):
+        return outcomes.INTERRUPTED
+    return str(entry["outcome"])
+
+
+def _chapter_ending(entry: Entry) -> str:
+    return chapter_ending(entry["chapter"], entry.get("title", ""), chapter_outcome(entry))
 
 
 def _section_ending(entry: Entry) -> str:

@@ -152,12 +152,12 @@ def test_signal_ends_all_chapters_and_resume_runs_what_is_left(tmp_path: Path, n
         assert [line[6:] for line in shown.splitlines() if line[6] != " "] == [
             *(
                 "chapter 1 Practice (verify)",
-                "chapter 1 Practice: died: section 1.6: interrupted by SIGINT",
+                "chapter 1 Practice: interrupted: section 1.6: interrupted by SIGINT",
             ),
             *("chapter 2 Practice (verify)", "chapter 2 Practice: ok"),
             *(
                 "chapter 3 Practice (verify)",
-                "chapter 3 Practice: died: section 1.6: interrupted by SIGINT",
+                "chapter 3 Practice: interrupted: section 1.6: interrupted by SIGINT",
             ),
             "stopped: interrupted by SIGINT",
         ]

@@ -31,8 +31,8 @@ def failures_of(record: ShownRecord) -> Iterator[Failure]:
             for section in chapter.counted:
                 yield from _of_section(record, chapter, section)
             yield from _of_ending(chapter, history.stopped)
-    if history.stopped:
-        yield _of_text(history.stopped)
+    for reason in dict.fromkeys(filter(None, [history.interruption, history.stopped])):
+        yield _of_text(reason)
 
 
 def _of_text(text: str) -> Failure:

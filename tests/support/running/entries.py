@@ -1,0 +1,256 @@
+"""One notebook, run through each entry of the runbook, on a loopback host with a small real daemon."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import nbformat
+import psutil
+import requests
+from nbformat.v4 import new_code_cell, new_notebook
+from websocket import create_connection
+
+from rehearsal.waiting import until
+from runbook.records import journal, record
+from tests.support.hosts.loopback import running
+
+TIMEOUT = 200
+BIN = Path(sys.executable).parent
+
+DAEMON = """#!/bin/sh
+cd "${0%/*}"
+case $1 in
+start)
+  cat shop.conf > loaded
+  if grep -q fatal loaded; then
+    touch restarting
+    while [ -e restarting ]; do sleep 0.1; done
+  fi
+  body='echo $$; exec >/dev/null; grep -q fatal loaded && sleep 0.3 && exit; while [ -e pid ]; do sleep 1; done'
+  touch pid
+  echo "$(setsid sh -c "$body" shopd 2>/dev/null </dev/null &)" > pid;;
+stop) kill "$(cat pid)";;
+esac
+"""
+"""With the setting `fatal`, its start lasts until the test removes `restarting`. It then exits."""
+MODULE = """
+import os
+from runbook import Chapter, Command, File, section
+from runbook.remote.ssh import state_directory
+from runbook.steps import CommandService
+
+state_directory.STATE_DIR = "state"
+HOME = {home!r}
+
+
+class Shop(Chapter):
+    number, title = "20", "Shop"
+
+    @section("20.1", "Nothing to do")
+    def nothing(self):
+        return self.hosts().apply([Command("nothing", "true", "true")])
+
+    @section("20.2", "Settings and daemon")
+    def daemon(self):
+        start, stop = ([f"{{HOME}}/shop.sh", word] for word in ("start", "stop"))
+        settings = File(f"{{HOME}}/shop.conf", "fatal", owner=str(os.getuid()), group=str(os.getgid()))
+        daemon = CommandService("shop", start, stop, f"{{HOME}}/pid", "shopd", (settings.path,), timeout=3)
+        return self.hosts().apply([settings, daemon])
+"""
+SITE = "parameters/mine.yml"
+NOTEBOOK = "notebooks/20_shop.ipynb"
+COMMANDS: dict[str, Callable[[str], list[str]]] = {
+    "runbook": lambda mode: ["runbook", mode, SITE, "--chapters", "20"],
+    "papermill": lambda mode: ["papermill", NOTEBOOK, "out.ipynb", "--no-progress-bar", "-p", "mode", mode],
+    "engine": lambda mode: [*COMMANDS["papermill"](mode), "--engine", "runbook"],
+    "open": lambda mode: ["runbook", "open", SITE, "--mode", mode, "--no-browser"],
+    "fleet": lambda mode: ["runbook", "fleet", mode, SITE, "--chapters", "20"],
+}
+"""The command of each entry, for a mode."""
+
+
+class Shop:
+    """A working directory with the chapter 20, and the host of its site. `home` is that host's directory."""
+
+    process: psutil.Popen  # set by `start`
+
+    def __init__(self, top: Path, stack: ExitStack) -> None:
+        fleet = stack.enter_context(running(top, 1))
+        self.host, self.directory, self.log = fleet["node1"], top / "work", top / "log"
+        self.home = self.host.home
+        self._stack = stack
+        self._family: set[psutil.Process] = set()
+        stack.callback(self._kill_all)
+        for name in ("notebooks", "own", "parameters", "outputs", "locks", "home"):
+            (self.directory / name).mkdir(parents=True)
+        (self.directory / "own/shop.py").write_text(MODULE.format(home=str(self.home)))
+        login = {"user": "root", "key": str(top / "id"), "known_hosts": str(fleet.known_hosts)}
+        host = {"name": "node1", "address": self.host.address, "roles": ["docker"], "ssh": {"port": self.host.port}}
+        (self.directory / SITE).write_text(json.dumps({"name": "mine", "ssh": login, "hosts": [host]}, indent=1))
+
+    def write_notebook(self, mode: str, *cells: str) -> list[str]:
+        """Write the notebook with these cells between `open` and `finish`, and return all its cells."""
+        parameters = f'site_file = "{SITE}"\nmode = "{mode}"\nyes = False'
+        opening = "from runbook import Command\nfrom runbook.own.shop import Shop\n\n"
+        texts = [f"{opening}chapter = Shop.open(site_file, mode=mode, yes=yes)", *cells, "chapter.finish()"]
+        notebook = new_notebook(
+            cells=[new_code_cell(parameters, metadata={"tags": ["parameters"]}), *map(new_code_cell, texts)],
+            metadata={"kernelspec": {"name": "python3", "display_name": "Python 3", "language": "python"}},
+        )
+        nbformat.write(notebook, self.directory / NOTEBOOK)
+        return [parameters, *texts]
+
+    def start_daemon(self) -> None:
+        """Start the daemon with the setting `good`."""
+        (self.home / "shop.sh").write_text(DAEMON)
+        (self.home / "shop.sh").chmod(0o755)
+        (self.home / "shop.conf").write_text("good")
+        os.utime(self.home / "shop.conf", (time.time() - 60,) * 2)
+        subprocess.run([self.home / "shop.sh", "start"], check=True)
+
+    def daemon(self) -> psutil.Process | None:
+        with suppress(OSError, ValueError, psutil.Error):
+            process = psutil.Process(int((self.home / "pid").read_text()))
+            return process if "shopd" in process.cmdline() else None
+        return None
+
+    def start(self, words: list[str]) -> None:
+        """Start a command as a shell starts a job: in its own process group, with the usual signal handlers."""
+
+        def reset_signals() -> None:
+            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                signal.signal(number, signal.SIG_DFL)
+
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("RUNBOOK_", "XDG_"))}
+        environment |= {"HOME": str(self.directory / "home"), "RUNBOOK_LOCKS": str(self.directory / "locks")}
+        with self.log.open("w") as log:
+            self.process = psutil.Popen(
+                [BIN / words[0], *words[1:]],
+                cwd=self.directory,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+                preexec_fn=reset_signals,
+            )
+        self._stack.callback(self._reap, self.process)
+
+    def wait_for(self, condition):
+        """Return the first true answer of `condition`. Fail if the command ends before."""
+
+        def ask():
+            is_running = self.process.poll() is None
+            answer = condition()
+            assert answer or is_running, self.log.read_text()
+            return answer
+
+        return until(ask, seconds=TIMEOUT)
+
+    def family(self) -> set[psutil.Process]:
+        """Return the command's process and all descendants that it has had at any call."""
+        with suppress(psutil.Error):
+            self._family |= {psutil.Process(self.process.pid), *self.process.children(recursive=True)}
+        return self._family
+
+    def wait_for_end(self) -> int:
+        """Return the command's exit status, once no process of its `family` is left."""
+        self.family()
+        status = self.process.wait(TIMEOUT)
+        until(lambda: not any(map(is_alive, self._family)), seconds=TIMEOUT)
+        return status
+
+    @property
+    def record(self) -> Path:
+        (path,) = self.directory.glob(f"outputs/**/*-mine-*/{journal.NAME}")
+        return path.parent
+
+    @property
+    def content(self) -> dict:
+        """The content of record.json."""
+        assert record.is_closed(self.record), self.log.read_text()
+        return json.loads((self.record / record.RECORD).read_text())
+
+    def process_of(self, event: str) -> psutil.Process:
+        """Return the process that wrote the first event of this kind."""
+        entries = journal.read(self.record / journal.NAME)
+        return psutil.Process(next(entry for entry in entries if entry["event"] == event)["process"]["pid"])
+
+    def connect_browser(self) -> Browser:
+        """Start a kernel in the running `runbook open`."""
+        pattern = r"//(127.0.0.1:\d+)/\S*token=(\S+)"
+        address, token = self.wait_for(lambda: re.search(pattern, self.log.read_text())).groups()
+        browser = Browser(address, token)
+        self._stack.callback(browser.socket.shutdown)
+        return browser
+
+    def _reap(self, process: psutil.Popen) -> None:
+        if process.poll() is None:
+            self._kill_all()
+        process.wait()
+
+    def _kill_all(self) -> None:
+        processes = self.family() if hasattr(self, "process") else set()
+        for process in filter(None, [*processes, self.daemon()]):
+            with suppress(psutil.Error):
+                process.kill()
+        (self.home / "restarting").unlink(missing_ok=True)
+
+
+class Browser:
+    """Runs cells in a kernel of JupyterLab, with the messages of its page."""
+
+    def __init__(self, address: str, token: str) -> None:
+        content = {"path": Path(NOTEBOOK).name, "type": "notebook", "kernel": {"name": "python3"}}
+        self._token = {"token": token}
+        kernel = self._post(f"http://{address}/api/sessions", content).json()["kernel"]["id"]
+        self._url = f"http://{address}/api/kernels/{kernel}"
+        url = f"ws://{address}/api/kernels/{kernel}/channels?token={token}"
+        self.socket = create_connection(url, timeout=TIMEOUT, http_no_proxy=["127.0.0.1"])
+
+    def send(self, code: str, cell: str | None = None) -> None:
+        """Begin to run a cell. `cell` is its id."""
+        header = {"msg_id": uuid.uuid4().hex, "msg_type": "execute_request", "session": "test", "version": "5.3"}
+        content = {"code": code, "silent": False, "allow_stdin": True, "stop_on_error": False}
+        message = {"header": header, "parent_header": {}, "content": content, "channel": "shell"}
+        self.socket.send(json.dumps({**message, "metadata": {"cellId": cell or uuid.uuid4().hex}}))
+
+    def run(self, code: str, cell: str | None = None) -> str:
+        """Run a cell, and return `ok` or `error`."""
+        self.send(code, cell)
+        while True:
+            text = self.socket.recv()
+            if isinstance(text, str) and (reply := json.loads(text))["header"]["msg_type"] == "execute_reply":
+                return reply["content"]["status"]
+
+    def press_stop(self) -> None:
+        self._post(f"{self._url}/interrupt", {})
+
+    def _post(self, url: str, content: dict) -> requests.Response:
+        with requests.Session() as session:
+            session.trust_env = False
+            response = session.post(url, params=self._token, json=content, timeout=TIMEOUT)
+        response.raise_for_status()
+        return response
+
+
+def is_alive(process: psutil.Process) -> bool:
+    with suppress(psutil.Error):
+        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+    return False
+
+
+@contextmanager
+def shop_in(directory: Path) -> Iterator[Shop]:
+    with ExitStack() as stack:
+        yield Shop(directory, stack)
