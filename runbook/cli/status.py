@@ -46,6 +46,8 @@ def status(ctx: click.Context, site: Path, as_json: bool) -> None:
     if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
         click.echo(json.dumps(redact_data(_as_data(result)), indent=2))
     else:
+        if result.applying:
+            echo(f"an apply is running: {result.applying}")
         _print_parts(result)
         for line in _explanation(result):
             echo(redact(line))
@@ -63,6 +65,7 @@ def _as_data(result: ClusterStatus) -> dict[str, Any]:
         "parts": [asdict(part) for part in result.parts],
         "not_seen": result.not_seen,
         "no_host_read": result.no_host_read,
+        "applying": result.applying or None,
         **(result.diagnosis or Diagnosis()).as_data(),
         "comparisons": [asdict(comparison) for comparison in result.comparisons],
     }

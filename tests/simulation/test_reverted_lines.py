@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .model import ZOO_CFG, ZOOKEEPER
+from .model import EXITS, ZOO_CFG, ZOOKEEPER
 from .moves import Command, Edit, Setup
 from .parameters import Parameters
 from .simulation import Simulation, simulated
@@ -80,15 +80,47 @@ def test_without_the_key_the_value_stays_and_the_plan_says_so() -> None:
     assert _in_force(simulation) == ["200"] * 3
 
 
-@pytest.mark.parametrize("changes", [1, 2])
-def test_an_unconfirmed_value_is_taken_back_without_the_key_too(changes: int) -> None:
+@pytest.mark.parametrize("in_force", [0, 200])
+def test_a_value_that_no_member_has_loaded_is_withdrawn_without_the_key_too(in_force: int) -> None:
     simulation = _begin(reverts=False)
+    assert _apply(simulation, in_force)
     before = _in_force(simulation)
-    assert not _apply(simulation, 200, crash_after=changes)
+    assert not _apply(simulation, 300, crash_after=1)
     simulation.cluster.wait(15.0)
     assert _apply(simulation, 0)
     assert _in_force(simulation) == before
-    assert not any("Cnxns=200" in host.files.get(ZOO_CFG, "") for host in simulation.cluster.hosts.values())
+    assert not any("Cnxns=300" in host.files.get(ZOO_CFG, "") for host in simulation.cluster.hosts.values())
+
+
+def test_a_value_that_a_member_runs_with_stays_and_is_named() -> None:
+    simulation = _begin(reverts=False)
+    assert not _apply(simulation, 200, crash_after=2)
+    simulation.cluster.wait(15.0)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == ["200", "", ""]
+    assert "node1: maxClientCnxns stays" in str(simulation.runs[-1].record.entries)
+
+
+def test_a_value_that_was_rolled_back_is_not_ours_when_someone_sets_it() -> None:
+    simulation = _begin(reverts=True)
+    simulation.play(Edit("sync_limit", int(EXITS)))
+    assert not _apply(simulation, 200)
+    simulation.play(Edit("sync_limit", Parameters().sync_limit))
+    _set_by_hand(simulation, "node1", 200)
+    assert _apply(simulation, 0)
+    assert _in_force(simulation) == ["200", "", ""]
+
+
+@pytest.mark.parametrize("values", [(300, "200"), ("70", 0, "200"), ("70", 0, 300)], ids=str)
+def test_the_entry_ends_when_the_host_has_another_value(values: tuple[int | str, ...]) -> None:
+    """After 200, each number is declared, and each text is set by hand. The last text must come back."""
+    simulation = _begin(reverts=True)
+    for value in (200, *values, 0):
+        if isinstance(value, str):
+            _set_by_hand(simulation, "node1", int(value))
+        else:
+            assert _apply(simulation, value)
+    assert _in_force(simulation)[0] == [value for value in values if isinstance(value, str)][-1]
 
 
 @pytest.mark.parametrize("changes", [1, 2, 3])

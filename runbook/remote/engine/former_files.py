@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from runbook.facts.fact import AnyFact
 from runbook.facts.files import FileDigest, FileText, PathStatus, text_of
 from runbook.facts.host import HostFacts
+from runbook.remote.diff import lines_of, unified_diff
 from runbook.remote.engine.change import Change
 from runbook.remote.engine.fact_step import FactStep
 from runbook.remote.ssh.shell import MAIN, marked, quote
@@ -107,8 +108,25 @@ class KeptFile:
 
     def came_after(self, moment: float, host: HostFacts) -> bool:
         """Return whether the change was made after a moment by the host's clock. Raises FactUnknown."""
-        signed = host.value(PathStatus(f"{self.directory}/after"))
-        return signed is not None and signed.modified > moment
+        return read_trace(host, self).time > moment
+
+
+@dataclass(frozen=True)
+class WriteTrace:
+    """What a change has left of one file: its signatures `before` and `after`, and its `time` by the host's clock.
+
+    A signature is empty if the change did not get that far, or if it keeps no copies.
+    """
+
+    before: str
+    after: str
+    time: float
+
+
+def read_trace(host: HostFacts, file: KeptFile) -> WriteTrace:
+    """Read the trace of a change. Without one, the time is that of the file itself. Raises FactUnknown."""
+    dated = host.value(PathStatus(f"{file.directory}/after")) or host.value(PathStatus(file.path))
+    return WriteTrace(_signed(host, file, "before"), _signed(host, file, "after"), dated.modified if dated else 0.0)
 
 
 def keeping(files: Sequence[KeptFile], script: str) -> str:
@@ -138,7 +156,7 @@ class FormerFile(FactStep):
     is_drift: the former file stays away for that reason, whatever its time.
     earlier: the changes of the path that are taken back after this one.
     confirmed: its last change with which a daemon has come back. That content is never drift.
-    The step shows no diff: it cannot know which parts of the file are secret.
+    of_record: the record that made the change, if it is not the running one. Only then does the step show a diff.
     """
 
     kept: KeptFile
@@ -146,6 +164,7 @@ class FormerFile(FactStep):
     is_drift: bool = field(default=False, kw_only=True)
     earlier: tuple[KeptFile, ...] = field(default=(), kw_only=True)
     confirmed: KeptFile | None = field(default=None, kw_only=True)
+    of_record: str = field(default="", kw_only=True)
 
     @property
     def label(self) -> str:
@@ -188,9 +207,20 @@ class FormerFile(FactStep):
             return None
         if is_drift and before != proved:
             return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
+        if self.of_record:
+            return Change(f"undo the write of record {self.of_record}", self._read_diff(host))
         if before == NO_FILE:
             return Change("remove the file, which this run created")
         return Change("put the former file back")
+
+    def _read_diff(self, host: HostFacts) -> str:
+        """Return the lines that change. The others stay hidden: only the file's own step knows its secrets."""
+        files = [host.value(FileText(path)) for path in (self.kept.path, self._part("copy"))]
+        if any(file is not None and file.content is None for file in files):  # too large for a fact
+            return ""
+        current, former = (file.content if file else None for file in files)
+        lines = lines_of(unified_diff(self.kept.path, current, former))
+        return "".join(line for line in lines if not line.startswith(" "))
 
     def script(self, change: Change) -> str:
         path, kept = quote(self.kept.path), quote(self.kept.directory)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import stat
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 from runbook._util.decoding import from_builtins
 from runbook.errors import StepFailed
@@ -17,7 +17,7 @@ from runbook.remote.engine.life_cycle import HostUndo
 from runbook.remote.ssh.shell import Piece, heredoc, quote
 from runbook.remote.ssh.state_directory import FSYNC, state_path
 
-FORMAT = 1
+FORMAT = 2
 KEY = "note"
 """The key of the piece that writes the note."""
 
@@ -59,12 +59,33 @@ def read(host: HostFacts) -> HostUndo | None:
             raise StepFailed(f"{file.path} has format {data['format']}, of a later release", "update the runbook")
         state = from_builtins(data, HostUndo)
     except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
-        raise _damaged(f"it is not a note of format {FORMAT}") from None
+        raise _damaged(f"it is not a note of format 1 or {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
     if not all(write.files for write in state.writes):
         raise _damaged("it has a write without a file")
     if not all(kept.is_well_formed for kept in files):
         raise _damaged("it names a copy outside the runbook's backups")
+    return _upgrade_format_1(state) if data["format"] == 1 else state
+
+
+def _upgrade_format_1(state: HostUndo) -> HostUndo:
+    """Move the settings of unconfirmed writes to the last of these. Format 1 has all settings in `replaced`."""
+    for label, settings in state.replaced.items():
+        restart = state.restart_by(label)
+        writes = state.read_by(restart.former) if restart else []
+        records = {write.record for write in writes}
+        confirmed, pending = {}, {}
+        for name, setting in settings.items():
+            if setting.is_returning:
+                pending[name] = replace(setting, written=(setting.former,))
+            if setting.record not in records:
+                confirmed[name] = replace(setting, is_returning=False)
+            elif not setting.is_returning:
+                pending[name] = setting
+        state = state.with_replaced({label: confirmed})
+        if writes and pending:
+            last = replace(writes[-1], settings={**writes[-1].settings, label: pending})
+            state = replace(state, writes=tuple(last if write is writes[-1] else write for write in state.writes))
     return state
 
 

@@ -37,6 +37,7 @@ class RollingChange:
         Afterwards each run has its results, and `waves.stopped` is the gate or check that ended the change, if any.
         The caller rolls back a failed restart (`CallRestarts.conclude`). Raises RecordError.
         """
+        self.restarts.reconcile()
         has_yielded = self.restarts.yield_to_unfinished()
         if not has_yielded:
             self._await_interrupted_restarts()

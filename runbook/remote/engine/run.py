@@ -64,6 +64,7 @@ class HostRun:
     undo: where the changes are logged for a rollback. was_well: whether the host's daemon worked before them.
     readers: the daemons that read its files, besides those among the steps.
     as_found: the differences from the parameters that the host keeps.
+    condition: in a plan, when the apply makes these changes, if it does not always.
     reading: in mode `verify`, a reading that has begun already, to be used instead of a new one.
     """
 
@@ -84,6 +85,7 @@ class HostRun:
     readers: Sequence[Restartable] = field(default=(), kw_only=True)
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
     reading: HostFacts | None = field(default=None, kw_only=True)
+    condition: str = field(default="", init=False)
     _runs: list[StepRun] = field(init=False)
     _wave: list[StepRun] = field(default_factory=list)
     _reconnects: int = 0
@@ -535,7 +537,9 @@ class HostRun:
         status = Status.WOULD_CHANGE if summary else Status.OK
         if run.change is not None and run.change.kept:
             status, _, _ = run.accepted
-        is_open = bool(awaited) or (run.change is not None and run.change.uncertain)
+        if run.pending:
+            run.notes.append(self.condition)
+        is_open = bool(awaited or self.condition) or (run.change is not None and run.change.uncertain)
         uncertain = is_open and self.mode is Mode.PLAN and status is Status.WOULD_CHANGE
         self._finish(run, status, summary, diff, uncertain=uncertain)
 

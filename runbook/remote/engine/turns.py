@@ -52,6 +52,8 @@ class Turns:
 
     def health(self) -> DaemonHealth:
         """Return the checks that a rollback needs."""
+        if not self.works:
+            return DaemonHealth()
         hosts, before = {host.name: host for host in self.hosts}, self.before
         health = DaemonHealth(lambda name: _all_hold(self.works, hosts[name]), patience=self.patience)
         if before is None:

@@ -14,6 +14,7 @@ from runbook.events import Note, emit, emit_note
 from runbook.facts import HostFacts
 from runbook.remote.engine.former_files import FormerFile, KeptFile
 from runbook.remote.engine.life_cycle import UnprovedWrite, paths_of
+from runbook.remote.engine.reconciling import read_loaded
 from runbook.remote.engine.restartable import DaemonReading, Restartable
 from runbook.remote.engine.rollback import make_back, paths_with, way_back
 from runbook.remote.engine.run import HostRun
@@ -26,7 +27,7 @@ _STAYS = "the next start, also at a boot, reads the untried"
 
 
 def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> None:
-    """Put back the files of the daemons that still run as before the writes, and note the outcome. Raises RecordError.
+    """Put back the files of the daemons that have not loaded them, and note the outcome. Raises RecordError.
 
     `runs` has one without steps for each host.
     """
@@ -64,11 +65,10 @@ def _waiting_for(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[Unpro
     state = undo[run.host]
     others = (restart.former for restart in state.restarts if restart.has_begun and restart.label != daemon.label)
     in_use = state.read_by(*others)
-    if restart := state.restart_by(daemon.label):
-        writes = state.read_by(restart.former)
-    else:
-        read = state.read_by(DaemonReading("", tuple(daemon.activates)))
-        writes = [write for write in read if write.record == run.record]
+    restart = state.restart_by(daemon.label)
+    writes = state.read_by(restart.former if restart else DaemonReading("", tuple(daemon.activates)))
+    if restart is None or daemon.label not in undo.examined(run.host):  # no plan has shown the foreign ones
+        writes = [write for write in writes if not write.is_foreign_to(run.record)]
     return [write for write in writes if write not in in_use]
 
 
@@ -77,11 +77,11 @@ def _of_daemon(
 ) -> Iterator[Note]:
     facts = run.read_for(daemon)
     now, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
-    if not now.instance or (restart and (restart.has_begun or restart.former.instance != now.instance)):
+    if not now.instance or (restart and restart.has_begun and not restart.is_foreign_to(run.record)):
         return  # a first installation, or a restart that only its health can judge
-    if restart is None:
-        writes = [write for write in writes if not write.has_copies or write.files[0].came_after(now.started, facts)]
-    steps = way_back(undo[run.host], writes, partial(_oldest, daemon, now, facts))
+    loaded = read_loaded(undo[run.host], daemon.label, now, facts)
+    writes = [write for write in writes if write not in loaded]
+    steps = way_back(undo[run.host], writes, partial(_oldest, daemon, now, facts), run.record)
     if not steps:
         return
     emit(event="rollback", host=run.host)
@@ -95,7 +95,7 @@ def _of_daemon(
     for path, cause in staying.items():
         yield Note.warning(f"{_STAYS} {path}: {cause}")
     settled = [write for write in writes if staying.keys().isdisjoint(write.paths)]
-    undo[run.host] = undo[run.host].without(settled)
+    undo.save(run.host, undo[run.host].without(settled))
 
 
 def _oldest(daemon: Restartable, now: DaemonReading, facts: HostFacts, file: KeptFile) -> FormerFile:

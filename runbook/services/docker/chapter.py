@@ -71,7 +71,8 @@ class DockerHosts(ChapterWithApps):
     def site_with_reverted(self) -> Site:
         """Return the site with the former values of the settings whose lines were deleted."""
         members = self.members.selected()
-        return with_reverted(self.site, members, "docker", [RevertibleDaemonJson(self.site, host) for host in members])
+        settings = [RevertibleDaemonJson(self.site, host, daemon=steps.service(self.site.on(host))) for host in members]
+        return with_reverted(self.site, members, "docker", settings)
 
     # 5.1 and 5.2
 

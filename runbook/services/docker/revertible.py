@@ -31,6 +31,9 @@ class RevertibleDaemonJson(Revertible):
     def unloaded(self, facts: HostFacts) -> Collection[str]:
         return DaemonJson.of(facts).waiting_keys
 
+    def paths(self, name: str, value: Any, facts: HostFacts) -> Collection[str]:
+        return [SETTINGS]
+
     def as_parameters(self, values: Mapping[str, Any], current: Mapping[str, Any]) -> Mapping[str, Any]:
         declared, upcoming = self.site.declared(self.host, "docker"), {**current, **self.declared(), **values}
         parameters: dict[str, Any] = {}

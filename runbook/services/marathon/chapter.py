@@ -110,7 +110,13 @@ class MarathonChapter(ChapterWithApps):
         """Return the site with the former values of the settings whose lines were deleted."""
         members, allowed = self.members.selected(), self.site.marathon.allowed_flags
         settings = [
-            RevertibleFlags(self.site, host, steps.flag_source(self.site.on(host)), left_to_others=allowed)
+            RevertibleFlags(
+                self.site,
+                host,
+                steps.flag_source(self.site.on(host)),
+                left_to_others=allowed,
+                daemon=steps.service(self.site.on(host), host),
+            )
             for host in members
         ]
         return with_reverted(self.site, members, "marathon", settings)

@@ -18,6 +18,7 @@ from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.mesos import steps
+from runbook.services.mesos.configuration import daemon
 from runbook.services.mesos.flags import MASTER, directories, flag_source, program_of
 from runbook.services.versions.order import UpgradeOrder, review_route, upgrades_daemons
 from runbook.site import Role, Site
@@ -57,7 +58,13 @@ class MesosChapter(Chapter):
         members, mesos = self.members.selected(), self.site.mesos
         allowed = (mesos.master if self.program == MASTER else mesos.slave).allowed_flags
         settings = [
-            RevertibleFlags(self.site, host, flag_source(self.program, self.site.on(host)), left_to_others=allowed)
+            RevertibleFlags(
+                self.site,
+                host,
+                flag_source(self.program, self.site.on(host)),
+                left_to_others=allowed,
+                daemon=daemon(self.site.on(host), self.program, host),
+            )
             for host in members
         ]
         return with_reverted(self.site, members, flag_source(self.program).role, settings)

@@ -45,6 +45,7 @@ class ClusterStatus:
     not_seen: what could not be read on the hosts, each with its reason. That does not affect `state`.
     diagnosis, comparisons: the causes of a trouble, and the differences from the parameters, if these were sought.
     no_host_read: reading failed on every host on which it was tried.
+    applying: who is running an apply, and since when; empty if no one is known to.
     """
 
     site: str
@@ -53,6 +54,7 @@ class ClusterStatus:
     not_seen: tuple[str, ...] = ()
     comparisons: tuple[Comparison, ...] = ()
     no_host_read: bool = False
+    applying: str = ""
 
     @classmethod
     def ask(cls, site: Site, *, explain: bool = False, compare: bool = True, is_awaited: bool = False) -> ClusterStatus:
@@ -90,6 +92,7 @@ class ClusterStatus:
 def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
     # These import rules and SSH, which a program that only judges answers does not need.
     from runbook.services.overview.mysql_row import ask_mysql
+    from runbook.services.overview.open_changes import find_running_apply
     from runbook.services.overview.vitals import Vitals
 
     site = cluster.site
@@ -107,10 +110,14 @@ def _look_at(cluster: ClusterReading, *, explain: bool) -> ClusterStatus:
     with ThreadPoolExecutor(1, thread_name_prefix="vitals") as pool:
         reading = pool.submit(Vitals.ask, cluster)
         answers = run_concurrently(parts_of, [*asks, ask_mysql])
+        rows = [part for parts in answers for part in parts]
+        holder = find_running_apply(site, next((row.members for row in rows if row.part == "ZooKeeper"), {}))
         vitals = reading.result()
-    parts = vitals.added_to([part for parts in answers for part in parts])
+    parts = vitals.added_to(rows, holder.record if holder else None)
     no_host_read = bool(vitals.failed) and not vitals.read
-    return ClusterStatus(site.name, parts, not_seen=tuple(vitals.not_seen), no_host_read=no_host_read)
+    return ClusterStatus(
+        site.name, parts, not_seen=tuple(vitals.not_seen), no_host_read=no_host_read, applying=str(holder or "")
+    )
 
 
 def _are_well(parts: Iterable[PartStatus]) -> bool:

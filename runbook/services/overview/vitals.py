@@ -19,23 +19,23 @@ from runbook.errors import AuthenticationRefused, BecomeFailed, RunbookError
 from runbook.facts import FactUnknown
 from runbook.facts.system import Uname
 from runbook.findings import Finding, Severity
-from runbook.remote.engine import host_note
 from runbook.secrets import mask
 from runbook.services.overview.glance import is_suspect
+from runbook.services.overview.open_changes import OpenChanges
 from runbook.services.overview.parts import NAMED, PartStatus
 from runbook.services.overview.rules.directories import mysql_directory
 from runbook.site import Site
 
 HOSTS = "hosts"
 CHANGE = "change"
-_NEXT = "unless a run is still at work, `runbook apply` completes it or takes it back"
+_NEXT = "`runbook plan` shows how the next apply completes it or rolls it back"
 
 
 @dataclass(frozen=True)
 class Vitals:
     """What the vital rules found: the `faults` by row, the hosts that were `read`, and why something was `not_seen`.
 
-    `unfinished` describes the changes that a run has left open on these hosts, and their damaged notes.
+    `unfinished` describes the damaged notes of these hosts, and `open_changes` has the content of the others.
     `failed` names the hosts that could not be read.
     """
 
@@ -44,6 +44,7 @@ class Vitals:
     not_seen: Sequence[str]
     unfinished: Sequence[str] = ()
     failed: Sequence[str] = ()
+    open_changes: Sequence[OpenChanges] = ()
 
     @classmethod
     def ask(cls, cluster: ClusterReading) -> Vitals:
@@ -65,28 +66,32 @@ class Vitals:
             faults, gaps = examine(cluster, suspects)
             not_seen += [gap.summary for gap in gaps]
         read = [name for name in names if name not in failures]
-        unfinished: list[str] = []
+        damaged, open_changes = [], []
         for name in read:
             try:
-                unfinished += _unfinished(cluster, name)
+                open_changes.append(OpenChanges.read(cluster.site, cluster.host(name)))
             except FactUnknown as error:
                 not_seen.append(f"unfinished changes of {name}: {mask(error.cause)}")
-        return cls(faults, read, not_seen, unfinished, list(failures))
+            except RunbookError as error:
+                damaged.append(f"{name}: {mask(error.message)}")
+        return cls(faults, read, not_seen, damaged, list(failures), open_changes)
 
-    def added_to(self, parts: Sequence[PartStatus]) -> tuple[PartStatus, ...]:
+    def added_to(self, parts: Sequence[PartStatus], running: str | None = None) -> tuple[PartStatus, ...]:
         """Return the rows of the services with their faults, and one for the hosts if any was read.
 
-        An unfinished change comes first: it is the likeliest cause of any other trouble.
+        An unfinished change comes first: it is the likeliest cause of any other trouble. `running` is the record of an
+        apply that is at work; its changes are not listed.
         """
-        if self.unfinished:
-            lines = [*self.unfinished[:NAMED], _NEXT]
-            if further := self.unfinished[NAMED:]:
-                lines.insert(-1, f"and {len(further)} more")
-            parts = [PartStatus(CHANGE, Severity.WARNING, "\n".join(lines), {}), *parts]
         if self.read:
             troubled = {finding.subject for finding in self.faults.get(HOSTS, ())}
             members = {name: "troubled" if name in troubled else "running" for name in self.read}
             parts = [*parts, PartStatus(HOSTS, Severity.OK, f"{len(self.read)} read over SSH", members)]
+        unfinished = [*self.unfinished, *(line for host in self.open_changes for line in host.describe(parts, running))]
+        if unfinished:
+            lines = [*unfinished[:NAMED], _NEXT]
+            if further := unfinished[NAMED:]:
+                lines.insert(-1, f"and {len(further)} more")
+            parts = [PartStatus(CHANGE, Severity.WARNING, "\n".join(lines), {}), *parts]
         return tuple(map(self._with_faults, parts))
 
     def _with_faults(self, part: PartStatus) -> PartStatus:
@@ -99,17 +104,6 @@ class Vitals:
         if part.is_unwell:
             return replace(part, summary=summary)
         return replace(part, state=Severity.WARNING, summary=summary, is_seen=True)
-
-
-def _unfinished(cluster: ClusterReading, name: str) -> list[str]:
-    """Describe the open changes of a host, or why its note cannot be trusted. Raises FactUnknown."""
-    try:
-        state = host_note.read(cluster.host(name))
-    except FactUnknown:
-        raise
-    except RunbookError as error:
-        return [f"{name}: {mask(error.message)}"]
-    return [f"unfinished on {name}: {text}" for text in state.unfinished()] if state else []
 
 
 def _failed_login(cluster: ClusterReading, name: str) -> str:

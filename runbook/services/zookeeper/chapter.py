@@ -83,7 +83,10 @@ class ZooKeeper(Chapter):
         """Return the site with the former values of the settings whose lines were deleted."""
         members, parameters = self._members.selected(), self.site.zookeeper
         allowed = parameters.allowed_settings if "allowed_settings" in parameters.model_fields_set else ()
-        settings = [RevertibleZooCfg(self.site, host, left_to_others=allowed) for host in members]
+        settings = [
+            RevertibleZooCfg(self.site, host, left_to_others=allowed, daemon=service(self.site.on(host)))
+            for host in members
+        ]
         return with_reverted(self.site, members, "zookeeper", settings)
 
     @section("1.1", "Address of the ensemble")

@@ -35,6 +35,9 @@ class RevertibleZooCfg(Revertible):
         site = self.site.on(self.host)
         return self.current(facts).keys() if service(site).drift_in(facts, zoo_cfg_path(site)) else ()
 
+    def paths(self, name: str, value: Any, facts: HostFacts) -> Collection[str]:
+        return [zoo_cfg_path(self.site.on(self.host))]
+
 
 def foreign_findings(site: Site, members: Hosts) -> list[Finding]:
     """Return the foreign keys and Java properties of the members, then the changes of their other files."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -11,12 +12,16 @@ from pathlib import Path
 
 import pytest
 
+from rehearsal.waiting import until
 from runbook import events
 from runbook.errors import ApplyFailed, CheckFailed
 from runbook.remote.checks import CheckOutcome, Precondition
 from runbook.remote.engine.undo_log import UndoLog
+from runbook.remote.gates.consent import Consent
+from runbook.remote.gates.limit import PlanLimit
 from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode, Status
+from runbook.remote.results import StepResult
 from runbook.steps import Absent, Command, CommandService, File, services
 from tests.support.hosts.loopback import Fleet
 
@@ -340,6 +345,99 @@ def test_a_new_run_completes_a_killed_change_with_its_own_parameters(shop: Shop,
     assert not shop.notes()
 
 
+def _kill_before_rollback(shop: Shop, content: str) -> None:
+    with at(kill, event="rollback"), pytest.raises(Killed):
+        shop.roll(content)
+    shop.begin_anew()
+
+
+def _restart_by_hand(shop: Shop, host: str) -> None:
+    os.kill(shop.pid(host), signal.SIGKILL)
+    until(lambda: not shop.running(host), seconds=30)
+    subprocess.run([shop.path(host, "shop.sh"), "start"], check=True)
+
+
+def _plan(shop: Shop, content: str, mode: Mode = Mode.PLAN, works=None) -> list[StepResult]:
+    """Return the rollbacks that a new run in this mode shows."""
+    shop.begin_anew()
+    results = replace(shop.hosts, mode=mode).rolling(shop.steps(content), until=works or shop.works, patience=0.0)
+    return [result for result in results if result.step.startswith("rollback of")]
+
+
+def test_a_plan_shows_the_rollback_of_a_daemon_that_hangs_after_another_run(shop: Shop) -> None:
+    _kill_before_rollback(shop, "hangs")
+    _restart_by_hand(shop, "node1")
+    note = _note(shop).read_text()
+    file, daemon = _plan(shop, "hangs")
+    assert (file.status, file.uncertain, daemon.summary) == (Status.WOULD_CHANGE, False, "restart")
+    assert [line for line in file.diff.splitlines() if line[1:] in ("hangs", "good")] == ["-hangs", "+good"]
+    assert shop.notes()[0].startswith("unfinished change on node1: service shop did not come back")
+    assert (_plan(shop, "hangs", Mode.VERIFY), len(shop.notes())) == ([], 1)
+    assert _note(shop).read_text() == note
+
+
+def test_a_plan_shows_a_rollback_that_depends_on_the_next_start_as_uncertain(shop: Shop) -> None:
+    _kill_before_rollback(shop, "exits")
+    assert [(result.host, result.uncertain) for result in _plan(shop, "exits")] == [("node1", True)] * 2
+
+
+@pytest.mark.parametrize("outage", ["all fail", "it is silent"])
+def test_the_change_of_another_run_stays_without_evidence_against_its_daemon(shop: Shop, outage: str) -> None:
+    def works(host) -> CheckOutcome:
+        if outage == "all fail":
+            return CheckOutcome(False, "no leader")
+        return CheckOutcome(host.name != "node1", "no answer", evaluated=False)
+
+    with at(kill, event="check", name="node1 is back"), pytest.raises(Killed):
+        shop.roll("new")
+    assert _plan(shop, "new", works=works) == []
+    shop.begin_anew()
+    with pytest.raises(CheckFailed, match="nothing shows that this change is the cause"):
+        shop.hosts.rolling(shop.steps("new"), until=works, patience=0.0)
+    assert (shop.running("node1"), shop.path("node1").read_text()) == ("new", "new")
+
+
+def test_a_reviewed_plan_that_lacks_a_rollback_refuses_it(shop: Shop) -> None:
+    _kill_before_rollback(shop, "hangs")
+    _restart_by_hand(shop, "node1")
+    approval = replace(shop.hosts.approval, yes=False, consent=Consent(limit=PlanLimit("empty")))
+    shop.hosts = replace(shop.hosts, approval=approval)
+    with pytest.raises(CheckFailed, match=r"the rollback failed: .*unplanned-change"):
+        shop.roll("hangs")
+    assert (shop.running("node1"), shop.path("node1").read_text()) == ("hangs", "hangs")
+
+
+@pytest.mark.parametrize("is_known", [True, False], ids=["healthy", "unknown"])
+def test_a_new_change_returns_to_the_process_that_runs_now(shop: Shop, is_known: bool) -> None:
+    shop.hosts.apply(lambda host: [shop.file(host, "new")], read_by=lambda host: [shop.service(host)])
+    _restart_by_hand(shop, "node1")
+    shop.begin_anew()
+    works = shop.works if is_known else lambda host: CheckOutcome(False, "no answer", evaluated=False)
+    with pytest.raises(ApplyFailed, match="node1: rolled back"):
+        shop.hosts.rolling(shop.steps("exits"), until=works, patience=0.0)
+    assert [(shop.running(host), shop.path(host).read_text()) for host in shop.hosts] == [("new",) * 2, ("good",) * 2]
+
+
+def test_no_mode_names_a_change_that_a_healthy_process_runs_with(shop: Shop) -> None:
+    with at(kill, event="check", name="node1 is back"), pytest.raises(Killed):
+        shop.roll("new")
+    for mode in (Mode.PLAN, Mode.VERIFY, Mode.APPLY):
+        assert '"restarts": []' not in _note(shop).read_text()
+        assert (_plan(shop, "new", mode), shop.notes()) == ([], [])
+    assert '"restarts": []' in _note(shop).read_text()
+
+
+def test_a_rollback_that_is_due_is_not_cancelled_by_a_step_without_a_change(shop: Shop) -> None:
+    shop.hosts = replace(shop.hosts.only("node1"), rolls_back=False)
+    with pytest.raises(CheckFailed, match="not rolled back, as requested"):
+        shop.roll("hangs")
+    _restart_by_hand(shop, "node1")
+    shop.resume()
+    with pytest.raises(ApplyFailed, match="node1: rolled back"):
+        shop.hosts.apply(shop.steps("hangs"))
+    assert shop.running("node1") == "good"
+
+
 def test_an_untried_file_that_someone_has_edited_is_not_taken_back(shop: Shop) -> None:
     shop.hosts.apply(lambda host: [shop.file(host, "new")], read_by=lambda host: [shop.service(host)])
     shop.path("node1").write_text("by hand")
@@ -385,11 +483,11 @@ def test_a_damaged_note_is_reported_and_set_aside_by_the_next_change(shop: Shop,
 
 
 def test_the_note_of_a_later_release_refuses_a_change(shop: Shop) -> None:
-    _note(shop).write_text('{"format": 2}')
+    _note(shop).write_text('{"format": 3}')
     shop.begin_anew()
-    with pytest.raises(ApplyFailed, match="format 2, of a later release"):
+    with pytest.raises(ApplyFailed, match="format 3, of a later release"):
         shop.roll("new")
-    assert (shop.path("node1").read_text(), _note(shop).read_text()) == ("good", '{"format": 2}')
+    assert (shop.path("node1").read_text(), _note(shop).read_text()) == ("good", '{"format": 3}')
 
 
 # signals

@@ -232,7 +232,9 @@ class Instances:
         if host in self.misled:
             return CheckOutcome(True, f"{host} stands for election, but cannot resolve the leader's name")
         if view.problem is not None:
-            return CheckOutcome(False, view.problem, hint="read its log: journalctl -t marathon")
+            return CheckOutcome(
+                False, view.problem, hint="read its log: journalctl -t marathon", evaluated=not view.silent
+            )
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:

@@ -391,7 +391,7 @@ class MasterEnsemble:
         """
         view = self.views[host]
         if isinstance(view, RunbookError):
-            return self._outcome(False, view.message, view.hint)
+            return replace(self._outcome(False, view.message, view.hint), evaluated=_is_refusal(view))
         count = f"{len(self.replicas)} of {len(self.views)} log replicas online"
         if self.addresses[host] not in self.replicas:
             hint = "read its log, and check that --ip is an address that the others reach"

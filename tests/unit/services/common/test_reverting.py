@@ -1,6 +1,7 @@
 """Which former values return. tests/simulation/test_reverted_lines.py runs that through a chapter."""
 
 import json
+from dataclasses import asdict
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -10,9 +11,10 @@ from runbook.operations.adopt.survey import daemon_steps
 from runbook.remote.engine import host_note
 from runbook.remote.engine.life_cycle import FormerSetting
 from runbook.remote.hosts import Hosts
-from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision, label_of
+from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision, RevertibleFlags, label_of
 from runbook.services.docker.client import SETTINGS
 from runbook.services.docker.revertible import RevertibleDaemonJson
+from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.syslog.steps import HEADER
 from runbook.services.zookeeper import steps as zookeeper
@@ -39,21 +41,43 @@ def comparison(known, declared, current):
     [
         ("gc_delay", {}, {"gc_delay": FormerSetting(None, ("new",), "now")}),
         ("gc_delay", {"gc_delay": "old"}, {"gc_delay": FormerSetting("old", ("new",), "now")}),
-        ("gc_delay", {"gc_delay": "new"}, {"gc_delay": FormerSetting("new", ("new",), "now")}),
-        ("unloaded", {"unloaded": "drift"}, {}),
+        ("gc_delay", {"gc_delay": "new"}, {}),
+        ("unloaded", {"unloaded": "drift"}, {"unloaded": FormerSetting("drift", ("new",), "now", was_in_force=False)}),
         ("gc_delay", {"gc_delay": OPAQUE}, {}),
         ("store_password", {"store_password": "old"}, {}),
     ],
 )
-def test_only_a_plain_value_in_force_is_remembered(name, current, remembered):
+def test_only_a_plain_value_that_changes_is_remembered(name, current, remembered):
     assert comparison({}, {name: "new"}, current).remembered == remembered
 
 
-def test_the_first_former_value_outlasts_further_values_and_drift():
+@pytest.mark.parametrize(("now", "former"), [("a", "old"), ("by hand", "by hand")])
+def test_the_first_former_value_outlasts_only_our_own_values(now, former):
     known = {"gc_delay": FormerSetting("old", ("a",), "first")}
-    for now in ("a", "by hand"):
-        remembered = comparison(known, {"gc_delay": "b"}, {"gc_delay": now}).remembered
-        assert remembered == {"gc_delay": FormerSetting("old", ("a", "b"), "first")}
+    remembered = comparison(known, {"gc_delay": "b"}, {"gc_delay": now}).remembered
+    assert remembered == {"gc_delay": FormerSetting(former, ("b",), "now")}
+
+
+def test_a_former_value_that_was_not_in_force_does_not_return():
+    result = comparison(
+        {"gc_delay": FormerSetting("drift", ("a",), "first", was_in_force=False)}, {}, {"gc_delay": "a"}
+    )
+    assert (result.returning, result.stuck) == ({}, ["gc_delay"])
+
+
+def test_a_withdrawn_value_gives_way_to_the_one_in_force():
+    in_force, pending = FormerSetting("old", ("a",), "first"), FormerSetting("old", ("b",), "killed")
+    result = RevertDecision()
+    result.add_removed({"x": pending}, {"x": "b"}, {"killed"}, reverts=False, in_force={"x": in_force})
+    assert (result.returning, result.remembered) == ({"x": "a"}, {"x": in_force})
+
+
+def test_declared_flags_are_remembered_as_their_files_will_have_them():
+    hosts = [{"name": f"node{n}", "address": f"127.0.0.{n}", "roles": list(DECLARED_IN)} for n in (1, 2, 3)]
+    flags = {"gc_delay": "2days", "gc_disk_headroom": 0.2, "perf_events": None}
+    site = Site.parse(json.dumps({"name": "x", "hosts": hosts, "mesos": {"slave": {"flags": flags}}}), Path("x.yml"))
+    declared = RevertibleFlags(site, site.hosts[0], flag_source(SLAVE, site)).declared()
+    assert declared == {"gc_delay": "2days", "gc_disk_headroom": "0.2", "perf_events": None}
 
 
 @pytest.mark.parametrize(("now", "returning"), [("a", {"gc_delay": "old"}), ("by hand", {}), (None, {}), ("old", {})])
@@ -90,6 +114,31 @@ def test_a_note_of_format_1_opens():
     assert "zoo.cfg" in unfinished
     assert note.replaced["service zookeeper"]["maxClientCnxns"].written == ("200",)
     assert note.confirmed
+
+
+def read_note(data):
+    return host_note.read(ModelHost().write(host_note.fact().path, json.dumps(data)).facts())
+
+
+@pytest.mark.parametrize(
+    ("record", "is_returning", "is_confirmed", "pending"),
+    [("earlier", False, True, None), ("record-1142", False, False, ("200",)), ("earlier", True, True, ("60",))],
+)
+def test_an_unconfirmed_setting_of_format_1_moves_to_its_write(record, is_returning, is_confirmed, pending):
+    entry = {"former": "60", "written": ["200"], "record": record, "is_returning": is_returning}
+    note = read_note(json.loads(FORMAT_1.read_text()) | {"replaced": {"service zookeeper": {"size": entry}}})
+    assert note.replaced == (
+        {"service zookeeper": {"size": FormerSetting("60", ("200",), record)}} if is_confirmed else {}
+    )
+    moved = note.writes[-1].settings.get("service zookeeper", {}).get("size")
+    assert (moved and moved.written) == pending
+
+
+def test_a_note_of_format_2_opens_whole():
+    data = json.loads(FORMAT_1.with_name("format-2.json").read_text())
+    note = read_note(data)
+    assert note.writes[-1].settings["service zookeeper"]["maxClientCnxns"].written == ("300",)
+    assert json.loads(json.dumps({"format": 2, **asdict(note)})) == data
 
 
 def test_the_former_settings_are_kept_under_the_label_of_their_daemon():

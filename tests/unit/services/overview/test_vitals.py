@@ -1,5 +1,7 @@
 """`ok` means that a service can do its job, and what `status` could not see changes no verdict."""
 
+import json
+from dataclasses import asdict
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -21,11 +23,17 @@ from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.logs import JournalLines, LogLines
 from runbook.facts.reaching import ConnectionFault
 from runbook.findings import Severity
+from runbook.remote.engine import host_note
+from runbook.remote.engine.life_cycle import HostUndo, OpenRestart
+from runbook.remote.engine.restartable import DaemonReading
+from runbook.rollout.locks.holder import Holder
+from runbook.rollout.locks.lock import SiteLock
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.mysql.rules import clients
 from runbook.services.mysql.rules.clients import ServerState, published_port, server_state
 from runbook.services.overview import vital_rules
 from runbook.services.overview.mysql_row import ask_mysql
+from runbook.services.overview.open_changes import find_running_apply
 from runbook.services.overview.status import ClusterStatus, PartStatus
 from runbook.services.overview.vitals import Vitals
 from runbook.site import Site
@@ -114,6 +122,28 @@ def test_a_fault_of_a_host_is_a_warning_although_all_services_answer():
     assert ClusterStatus("x", parts).exit_status == 3
     assert parts[-1].ill == {"node2": "troubled"}
     assert "node2: a filesystem is mounted read-only" in parts[-1].summary
+
+
+def with_open_restart():
+    """A host on which a killed run has begun to restart Docker. Another process runs by now."""
+    restart = OpenRestart("service docker", DaemonReading("1 since 1", ("/etc/docker/daemon.json",)), record="killed")
+    note = json.dumps({"format": host_note.FORMAT, **asdict(HostUndo(restarts=(restart,)))})
+    return machine().write(host_note.fact().path, note)
+
+
+def test_an_open_restart_is_named_only_while_its_daemon_is_not_known_to_be_healthy():
+    assert [part.part for part in vitals_of(with_open_restart()).added_to([])] == ["hosts"]
+    troubled = vitals_of(with_open_restart().write("/proc/mounts", "/dev/sda1 / xfs ro 0 0\n"))
+    assert troubled.added_to([])[0].summary.startswith("unfinished on node1: service docker is not known to be back")
+    assert [part.part for part in troubled.added_to([], running="killed")] == ["hosts"]
+
+
+def test_status_finds_the_apply_that_holds_the_lock(tmp_path, monkeypatch):
+    monkeypatch.setenv("RUNBOOK_LOCKS", str(tmp_path))
+    site = Site.parse("name: x\nhosts: [{name: a, address: 127.0.0.1, roles: [docker]}]", Path("x.yml"))
+    assert find_running_apply(site, {}) is None
+    with SiteLock(site, Holder.here("at-work")) as lock:
+        assert find_running_apply(site, {}) == lock.holder
 
 
 def test_a_disk_that_hangs_is_a_fault():
