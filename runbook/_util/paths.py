@@ -53,21 +53,21 @@ def read_regular(path: str | Path, most: int) -> bytes:
 
 
 def cached_until_modified(read: Callable[[Path], T]) -> Callable[[Path], T]:
-    """Cache what `read(path)` returns until the size or modification time of the file changes.
+    """Cache what `read(path)` returns until the path names another file, or its size or modification time changes.
 
     Many hosts need the same key, known_hosts file or artifact at once: the first thread reads it, the others wait.
     """
     reading = threading.Lock()
 
     @lru_cache(maxsize=256)
-    def cached(path: Path, mtime_ns: int, size: int) -> T:
+    def cached(path: Path, device: int, inode: int, mtime_ns: int, size: int) -> T:
         return read(path)
 
     @wraps(read)
     def read_once(path: Path) -> T:
         status = path.stat()
         with reading:
-            return cached(path, status.st_mtime_ns, status.st_size)
+            return cached(path, status.st_dev, status.st_ino, status.st_mtime_ns, status.st_size)
 
     return read_once
 

@@ -14,7 +14,14 @@ import pytest
 from click.testing import CliRunner
 
 from runbook import own
-from runbook._util.paths import MANIFEST, SAFE_VARIABLE, from_notebook, may_import_from_here, upwards
+from runbook._util.paths import (
+    MANIFEST,
+    SAFE_VARIABLE,
+    cached_until_modified,
+    from_notebook,
+    may_import_from_here,
+    upwards,
+)
 from runbook.cli import main
 from runbook.errors import ParameterError
 from tests.support.needs import needs_root
@@ -169,3 +176,13 @@ def test_no_module_is_imported_from_a_directory_with_one_of_another_user(
     assert not may_import_from_here()
     monkeypatch.setenv(SAFE_VARIABLE, str(top))
     assert may_import_from_here()
+
+
+def test_the_cache_tells_files_of_one_name_size_and_time_apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    read = cached_until_modified(Path.read_text)
+    for name in "ab":
+        (tmp_path / name).mkdir()
+        monkeypatch.chdir(tmp_path / name)
+        Path("file").write_text(name)
+        os.utime("file", (1, 1))
+        assert read(Path("file")) == name
