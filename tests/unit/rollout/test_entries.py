@@ -98,8 +98,12 @@ def stop(shop, entry, how):
         for process in shop.family():
             with suppress(psutil.NoSuchProcess):
                 process.terminate()
+    elif how == "launcher-killed":
+        if entry == "fleet":  # it would resume the site
+            shop.process.kill()
+        launcher.kill()
     else:
-        launcher.send_signal({"sigterm": signal.SIGTERM, "sighup": signal.SIGHUP}.get(how, signal.SIGKILL))
+        launcher.send_signal(signal.Signals[how.upper()])
 
 
 def end_restart(shop):
