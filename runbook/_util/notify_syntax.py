@@ -30,6 +30,15 @@ def split(notify: str) -> list[str]:
     return words
 
 
+def find_fault(notify: str) -> str:
+    """Return why a text cannot notify anyone, without quoting it; empty if it can."""
+    try:
+        split(notify)
+    except ValueError as error:
+        return str(error)
+    return "an address is run as a command" if lacks_mailto(notify) else ""
+
+
 def lacks_mailto(notify: str) -> bool:
     """Return whether a text that would be run as a command consists of mail addresses."""
     words = notify.replace(",", " ").split()

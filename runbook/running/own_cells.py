@@ -15,8 +15,9 @@ from runbook._util.interactive import is_interactive
 from runbook.errors import DriftFound
 from runbook.outcomes import Outcome
 from runbook.records.failure_parts import failure_parts
-from runbook.records.history import SectionHistory
+from runbook.records.history import SectionHistory, last_runs
 from runbook.remote import changing
+from runbook.remote.engine.safe_point import Aborted
 from runbook.running.protocol import Runnable
 from runbook.running.sections import SectionLog, emit_end
 
@@ -29,11 +30,12 @@ class OwnCells:
     """Gathers such events in a section without a number, one for each run of a cell.
 
     A rerun of the cell replaces its earlier section in the outcome. In a program, all code counts as one cell.
-    `was_interrupted`: whether the last cell ended with KeyboardInterrupt.
+    `was_interrupted`: whether the last cell ended with KeyboardInterrupt. `was_aborted`: whether any cell was ended
+    before its safe point.
     """
 
     def __init__(self, chapter: Runnable, sections: SectionLog) -> None:
-        self.was_interrupted = False
+        self.was_interrupted = self.was_aborted = False
         self._chapter = chapter
         self._sections = sections
         self._running: SectionHistory | None = None
@@ -102,4 +104,18 @@ class OwnCells:
     def _end_cell(self, result: Any) -> None:
         error = result.error_in_exec if result else None
         self.was_interrupted = isinstance(error, KeyboardInterrupt)
+        self.was_aborted |= isinstance(error, Aborted)
         self.end_section(error)
+        if error is None:
+            self._replace_failed_parts()
+
+    def _replace_failed_parts(self) -> None:
+        """After a rerun without an error, replace the failures and the drift of steps that have left the cell."""
+        ran = self._parts
+        for section in last_runs(self._sections.started):
+            cell, _, part = section.call.rpartition(", part ")
+            is_unresolved = section.outcome.is_failure or section.outcome is Outcome.DRIFT
+            if cell == f"cell {self._cell}" and int(part) > ran and is_unresolved:
+                self._parts = int(part) - 1
+                self._begin_section()
+                self.end_section()

@@ -15,15 +15,18 @@ GUARD = 'raise RuntimeError("this copy of the cell is masked: run the original n
 """The first line of a masked cell. Otherwise it would set `***` as a password, or write `‹content›` to a file."""
 
 _RUNS_COMMAND = re.compile(r"\b(?:run_command|run_checked|run|Command)\(")
+_SHELL_LINE = re.compile(r"(?m)^([ \t]*!)(.*)")
+_MAGIC = re.compile(r"\A%(?=%)|^!", re.MULTILINE)
 
 
 def mask_cell(source: str) -> str:
     """Return the source of a cell that runs commands with its strings masked as scripts; any other as it is."""
+    source = _SHELL_LINE.sub(lambda line: line[1] + mask_script(line[2]), source)
     if not _RUNS_COMMAND.search(source):
         return source
     try:
-        tree = ast.parse(source)
-    except (SyntaxError, ValueError):  # it has IPython's magics, or an error
+        tree = ast.parse(_MAGIC.sub("#", source))  # of the same length, so the positions hold
+    except (SyntaxError, ValueError):
         return mask(source)
     code = source.encode()  # the columns of `ast` count bytes
     lines = list(accumulate(map(len, code.splitlines(keepends=True)), initial=0))

@@ -41,6 +41,9 @@ _KEY_LINE = re.compile(r"[A-Za-z0-9+/=]+")
 # The options of these programs that take a value, and how many operands stand before the command.
 _RUNNERS = {"ssh": ("BDEFIJLOQRSWbceilmopw", 1), "watch": ("n", 0), "eval": ("", 0), "trap": ("", 0)}
 _PRINTERS = frozenset({"echo", "printf", "yes"})
+_BEFORE_A_COMMAND = frozenset({"sudo", "xargs", "-exec", "-execdir", "then", "else", "do", "if", "!"})
+_URL_PASSWORD = re.compile(r"""://[^\s/:@'"]+:([^\s/@'"]*[;&|][^\s/@'"]*)@""")
+"""A password in a URL whose quotes were forgotten. The shell splits it, but it is a secret all the same."""
 _TAKE_NAMES = frozenset(
     {"cat", "chgrp", "chmod", "chown", "cp", "diff", "du", "find", "grep", "head", "kill", "ln", "ls", "mkdir", "mv"}
     | {"reboot", "rm", "rmdir", "shred", "stat", "systemctl", "tail", "tar", "tee", "touch", "truncate", "wc", "yum"}
@@ -79,6 +82,7 @@ def _find_in_script(text: str, depth: int) -> Iterator[Replacement]:
     script = ShellText(text, None if values or keys else places)
     yield from _find_in_commands(script, depth)
     yield from _find_across_words(script, values, keys)
+    yield from (Replacement(*url.span(1)) for url in _URL_PASSWORD.finditer(text))
     if (start := script.malformed_from) is None:
         return
     # No shell runs this part, and its words are a guess. So it is also masked as a text, and with the quotes reversed.
@@ -166,7 +170,7 @@ def _find_by_rules(
     line = " ".join([_SYNTAX.sub(_FILLER, word.value) or _FILLER for word in words])
     starts = list(accumulate((max(len(word.value), 1) + 1 for word in words), initial=0))
     prose = [match.start() if (match := _PROSE.search(word.value)) else len(word.value) for word in words]
-    names_from = next((index for index, program in enumerate(programs) if program in _TAKE_NAMES), len(words))
+    names = _find_names(programs)
     for is_by_name, spans in ((True, masking.find_by_names(line)), (False, masking.find_by_programs(line))):
         for start, end in spans:
             index = bisect_right(starts, start) - 1
@@ -174,7 +178,7 @@ def _find_by_rules(
             if not value or offset > prose[index]:  # the rules see the inside of this word later
                 continue
             follows_name = is_by_name and offset == 0 and index > 0 and not words[index - 1].value.startswith("-")
-            if follows_name and (index >= names_from or _are_paths(words[index - 1].value, value)):
+            if follows_name and (index in names or _are_paths(words[index - 1].value, value)):
                 continue
             if index in scripts and (offset or follows_name):
                 continue
@@ -182,6 +186,18 @@ def _find_by_rules(
             while line[start] == "[" and end > starts[index + 1]:  # the items of a list
                 index += 1
                 yield index, Replacement(0, len(words[index].value))
+
+
+def _find_names(programs: Sequence[str]) -> set[int]:
+    """Return the numbers of the words that are operands of a program of `_TAKE_NAMES`."""
+    names = set()
+    takes_names = False
+    for index, program in enumerate(programs):
+        if index == 0 or programs[index - 1] in _BEFORE_A_COMMAND:
+            takes_names = program in _TAKE_NAMES
+        elif takes_names:
+            names.add(index)
+    return names
 
 
 def _are_paths(first: str, second: str) -> bool:

@@ -42,8 +42,8 @@ def without_effect(site: OverridableSite, file: ParameterFile) -> Iterator[Probl
             yield file.problem(place, f"no effect, because as_found has {entry}", "edit or remove that entry")
     yield from _displaced_ports(site, file)
     yield from _unusable_recipients(site, file)
-    if site.notify and notify_syntax.lacks_mailto(site.notify):
-        yield file.problem("notify", "an address is run as a command, so no alarm is sent", notify_syntax.HINT)
+    if site.notify and (fault := notify_syntax.find_fault(site.notify)):
+        yield file.problem("notify", f"{fault}, so no alarm is sent", notify_syntax.HINT)
     yield from unknown_in_apps([Declaration("", site.mysql.definition or {}, file, ("mysql", "definition"), False)])
     for name in site.artifacts.keys() - {site.marathon.artifact, site.zookeeper.artifact}:
         hint = "name it in marathon.artifact or zookeeper.artifact, or remove it"

@@ -53,7 +53,6 @@ from runbook.site.values import (
     LocalPath,
     LoginUser,
     Megabytes,
-    Notification,
     Package,
     Period,
     Port,
@@ -662,7 +661,7 @@ class SiteParameters(Parameters):
     # how many persons must approve a gate; in the file, one number stands for all gates
     approvers: Annotated[dict[GateName, Literal[1, 2]], BeforeValidator(_for_each_gate)] = dict.fromkeys(GATES, 1)
     allowed_signers: LocalPath | None = None  # the keys of the second approvers, in the format of ssh-keygen
-    notify: Notification | None = None  # a command that is run when a record closes, or mailto:ADDRESS
+    notify: str | None = None  # a command that is run when a record closes, or mailto:ADDRESS
     # the resource of the fleet's workers that reach this site (`runbook fleet worker --reaches`); null: none
     worker: Slug | None = None
     # the gates of your own chapters and operations, so that `approvals` and `approvers` may name them

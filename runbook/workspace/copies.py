@@ -16,7 +16,9 @@ from runbook import own
 from runbook.errors import ParameterError
 from runbook.records import files, journal, record
 from runbook.rollout.kernels.engine import assignments, has_parameters
+from runbook.rollout.masking import serialize
 from runbook.rollout.notebooks import KERNEL, needs
+from runbook.secrets.cells import mask_cell
 from runbook.site import Site
 from runbook.workspace.state import StatusPanel, WorkspaceState, chapters
 
@@ -69,6 +71,15 @@ def remove_unused(notebooks: Path, directory: Path) -> None:
     operations = directory / "operations"
     if operations.is_dir() and not any(operations.iterdir()):
         operations.rmdir()
+
+
+def mask_commands(directory: Path) -> None:
+    """Mask the commands in the cells of a record's notebooks, which JupyterLab has saved as they were typed."""
+    for path in directory.rglob("*.ipynb"):
+        with contextlib.suppress(ParameterError):  # a damaged notebook stays as it is
+            notebook = _read(path)
+            if any(cell.cell_type == "code" and mask_cell(cell.source) != cell.source for cell in notebook.cells):
+                files.replace(path, serialize(notebook))
 
 
 def is_unused(directory: Path) -> bool:

@@ -141,5 +141,6 @@ def _close(recording: Recording, originals: Path) -> Path | None:
         shutil.rmtree(directory)
         record.release(directory)
         return None
+    copies.mask_commands(directory)
     recording.close()
     return directory

@@ -15,6 +15,10 @@ from runbook._util.stdio import write_to_terminal
 DEFERRED = "stopping at a safe point: a change in progress ends first, with its rollback. Interrupt again to abort.\n"
 
 
+class Aborted(KeyboardInterrupt):
+    """A second Ctrl-C has ended a change before its safe point."""
+
+
 @dataclass
 class Interruption:
     """Whether a call must begin nothing more.
@@ -74,8 +78,10 @@ def interruptible(is_stopping: Callable[[], bool] = lambda: False) -> Iterator[I
     def handle(number: int, frame: FrameType | None) -> None:
         nonlocal signals
         signals += 1
-        if interruption.note() or signals > 1:
+        if interruption.note():
             raise KeyboardInterrupt
+        if signals > 1:
+            raise Aborted
         write_to_terminal(DEFERRED)
 
     try:

@@ -44,9 +44,10 @@ def one_command() -> Iterator[None]:
 
 
 @contextmanager
-def attempt(account: str, password: str, refusal: type[Exception]) -> Iterator[None]:
+def attempt(account: str, password: str, refusal: type[Exception]) -> Iterator[bool]:
     """Let the `with` block send a password to an account, while other attempts wait. It raises `refusal` for one.
 
+    Yields whether an earlier attempt was accepted.
     A first attempt without an outcome counts as refused too: the host may have counted it. Raises RefusedBefore, and
     OSError if the memory cannot be written; the block does not run then.
     """
@@ -60,7 +61,7 @@ def attempt(account: str, password: str, refusal: type[Exception]) -> Iterator[N
         if not outcomes:
             history.write(_REFUSED)  # stays the outcome if this process is killed
         try:
-            yield
+            yield bool(outcomes)
         except refusal:
             history.write(_REFUSED)
             raise

@@ -338,7 +338,7 @@ class SshSession:
         account = f"sudo of {account_of(self.login, self._transport)}"
         with ExitStack() as stack:
             with watchdog.paused():
-                stack.enter_context(passwords.attempt(account, password, sudo.WrongPassword))
+                was_accepted = stack.enter_context(passwords.attempt(account, password, sudo.WrongPassword))
             prompt.send_password(password)
             if prompt.is_granted:
                 return
@@ -346,6 +346,8 @@ class SshSession:
                 self._kill_sudo(prompt.pid)
                 raise sudo.WrongPassword(f"it did not accept the password ({prompt.output or 'no message'})")
             _read_to_end(channel, TranscriptReader(new_marker()))  # a lost connection is no refusal
+            if was_accepted and "incorrect password" not in prompt.output:  # another fault must not bar a rollback
+                return
             if not sudo.spares_password(prompt.output):
                 raise sudo.WrongPassword(prompt.output)
 

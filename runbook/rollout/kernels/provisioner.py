@@ -48,6 +48,12 @@ def make_default() -> None:
         factory.default_provisioner_name = NAME
 
 
+def _is_this_python(program: str) -> bool:
+    """Return whether a program has this package. The interpreters of all virtual environments may be one file."""
+    is_beside = os.path.dirname(program) == os.path.dirname(sys.executable)
+    return is_beside and os.path.realpath(program) == os.path.realpath(sys.executable)
+
+
 class WaitingProvisioner(LocalProvisioner):
     """Starts local kernels. A shutdown first waits until the kernel has closed a chapter in mode `apply`."""
 
@@ -55,8 +61,7 @@ class WaitingProvisioner(LocalProvisioner):
         """Return how to start the kernel. One of this environment gets the extension `stopping`."""
         launch = await super().pre_launch(**options)
         program, *arguments = launch["cmd"]
-        has_runbook = os.path.dirname(program) == os.path.dirname(sys.executable)
-        if has_runbook and any(name in arguments for name in _PROGRAMS):
+        if _is_this_python(program) and any(name in arguments for name in _PROGRAMS):
             launch["cmd"] = [program, *arguments, *stopping.ARGUMENTS]
         return launch
 
@@ -83,7 +88,8 @@ class WaitingProvisioner(LocalProvisioner):
     async def send_signal(self, signum: int) -> None:
         """Send a signal. The SIGINT with which a shutdown begins becomes a request to stop, and a wait for it."""
         manager: Any = self.parent
-        if signum == signal.SIGINT and manager.shutting_down and self.request_stop(stopping.SHUTDOWN):
+        request = stopping.CTRL_C if isinstance(sys.exception(), KeyboardInterrupt) else stopping.SHUTDOWN
+        if signum == signal.SIGINT and manager.shutting_down and self.request_stop(request):
             if not await self._wait_for_close(_QUIET):
                 write_to_terminal(WAITING)
                 await self._wait_for_close(stopping.TIMEOUT)  # a frozen kernel cannot keep its own limit

@@ -32,12 +32,15 @@ TIMEOUT = 1800.0
 """Seconds from the first request until the kernel exits, even if its chapter is still open."""
 SHUTDOWN = signal.SIGUSR2
 """The signal by which a launcher announces a shutdown. Unlike SIGTERM, it also follows the last cell of a notebook."""
+CTRL_C = signal.SIGUSR1
+"""The signal by which a launcher passes on its Ctrl-C. A SIGINT would abort the change if it were the second."""
 ARGUMENTS = ("--IPKernelApp.parent_handle=1", f"--ext={__name__}")
 """The options with which ipykernel loads this extension, and leaves the watch of its parent to it: 1 never ends."""
 
 _INTERVAL = 0.2
 _LAST_REPLY = 3.0
 """Seconds that a kernel stays after its chapter has closed, so that its last output reaches the launcher."""
+_CAUSES: dict[int, str] = {SHUTDOWN: "the shutdown of its kernel", CTRL_C: "SIGINT"}
 _parent: int | None = None
 
 
@@ -109,7 +112,8 @@ class StopGuard:
         # An ignored SIGHUP, as under nohup, stays ignored.
         numbers = [number for number in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(number) != signal.SIG_IGN]
         self._handlers = {number: signal.signal(number, self._handle) for number in numbers}
-        signal.signal(SHUTDOWN, self._handle)  # never restored: by default, a late one would kill the kernel
+        for number in _CAUSES:  # never restored: by default, a late one would kill the kernel
+            signal.signal(number, self._handle)
         self._lock = os.open(self._application.abs_connection_file, os.O_RDONLY)
         fcntl.flock(self._lock, fcntl.LOCK_SH)
         StopGuard.current = self
@@ -130,8 +134,7 @@ class StopGuard:
         """Note a request, and interrupt the running cell if that is safe now."""
         if not self.reason:
             self.is_shutdown = number == SHUTDOWN
-            cause = "the shutdown of its kernel" if self.is_shutdown else signal.Signals(number).name
-            self.reason = f"interrupted by {cause}"
+            self.reason = f"interrupted by {_CAUSES.get(number) or signal.Signals(number).name}"
         if self.is_closing or not self._is_in_cell(frame):
             return
         self.has_cut_cell = True

@@ -228,6 +228,9 @@ class Browser:
     def run(self, code: str, cell: str | None = None) -> str:
         """Run a cell, and return `ok` or `error`."""
         self.send(code, cell)
+        return self.read_reply()
+
+    def read_reply(self) -> str:
         while True:
             text = self.socket.recv()
             if isinstance(text, str) and (reply := json.loads(text))["header"]["msg_type"] == "execute_reply":

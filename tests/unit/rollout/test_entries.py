@@ -7,12 +7,15 @@ import signal
 import time
 from contextlib import suppress
 
+import nbformat
 import psutil
 import pytest
+from nbformat.v4 import new_code_cell, new_notebook
 
 from rehearsal.waiting import until
 from runbook.records import record
 from runbook.records.verification import verify
+from runbook.remote.engine.safe_point import DEFERRED
 from runbook.running.record import UNSAFE_LAUNCHER
 from tests.support.running.entries import COMMANDS, NOTEBOOK, TIMEOUT, is_alive, shop_in
 
@@ -159,6 +162,18 @@ def test_the_stop_button_and_a_shutdown_do_not_add_up_to_an_abort(shop):
 
 
 @LONG
+def test_an_abort_by_the_stop_button_is_no_clean_stop(shop):
+    browser = begin_fatal_restart(shop, "open")
+    browser.press_stop()
+    shop.wait_for(lambda: DEFERRED in shop.log.read_text())
+    browser.press_stop()
+    assert browser.read_reply() == "error"
+    shop.process.terminate()
+    shop.wait_for_end()
+    assert (shop.content["outcome"], shop.content["interrupted"]) == ("died", False)
+
+
+@LONG
 def test_a_kernel_that_finds_no_safe_point_exits(shop):
     limit = "from runbook.rollout.kernels import stopping\n\nstopping.TIMEOUT = 1"
     shop.write_notebook("apply", limit, "chapter.daemon()")
@@ -179,12 +194,16 @@ def test_the_last_run_of_an_own_cell_counts(shop):
     browser = shop.connect_browser()
     assert list(map(browser.run, opening)) == ["ok", "ok"]
     assert [browser.run(code, "edited") for code in (FAILS, CHANGES)] == ["error", "ok"]
+    assert [browser.run(code, "emptied") for code in (FAILS, "pass")] == ["error", "ok"]
     assert browser.run("chapter.finish()") == "ok"
     assert browser.run(opening[-1]) == "ok"
     assert [browser.run(FAILS, "one"), browser.run(CHANGES, "another")] == ["error", "ok"]
     assert browser.run("chapter.finish()") == "error"
+    saved = shop.record / "mine.ipynb"
+    nbformat.write(new_notebook(cells=[new_code_cell("chapter.run_command('mysql -pS3CRET')")]), saved)
     shop.process.terminate()
     shop.wait_for_end()
+    assert "mysql -p***" in saved.read_text()
     assert [chapter["outcome"] for chapter in shop.content["chapters"]] == ["changed", "failed"]
 
 

@@ -175,3 +175,16 @@ def test_the_copy_of_a_notebook_has_no_password_and_cannot_run_a_masked_command(
     assert PASSWORD not in content
     assert [cell["source"][0] for cell in json.loads(content)["cells"]] == [GUARD, 'chapter.run_command("df")']
     assert notebook.cells[0].source == source
+
+
+@pytest.mark.parametrize(
+    "script",
+    ["find . -exec app password S3CRET \\;", "docker exec cat app password S3CRET", "curl http://u:a;S3CRET@h/"],
+)
+def test_no_other_word_turns_the_masking_off(script):
+    assert "S3CRET" not in mask_script(script)
+
+
+@pytest.mark.parametrize("cell", ['%%time\nc.run_command("export A=S3CRET; x")', "!mysql -pS3CRET"])
+def test_a_cell_with_magics_is_masked(cell):
+    assert "S3CRET" not in mask_cell(cell)

@@ -91,10 +91,10 @@ def test_blanks_around_addresses_are_dropped(value: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["mailto:a@example.org; b@example.org", "mailto:-oQ/x", "post 'violet-crane", "' '"])
-def test_a_notification_that_cannot_be_sent_is_refused(
+def test_a_notification_that_cannot_be_sent_is_reported(
     value: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    problem = refusal(f"notify: {value}")
+    (problem,) = load(f"notify: {value}").without_effect()  # such a file loaded in 0.5.0
     assert (problem.line, problem.field) == (6, "notify")
     assert "violet-crane" not in str(problem)
     (tmp_path / "settings.yml").write_text(f"notify: {value}")
