@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 
 from runbook._util.wording import first
 from runbook.store.manifest import BackupManifest
+from runbook.store.sizes import find_shrunk, read_sizes
 
 _STATEFUL = ("apps", "data", "database", "registry", "znodes")
+REPORTED = timedelta(days=7)
+"""How long lost content is reported. It may have been removed on purpose, so the warning must end."""
 
 
 @dataclass(frozen=True)
@@ -17,6 +21,7 @@ class ContentLoss:
 
     is_major: the later one has at most half as many items with content. Not only none: a rollout deploys MySQL again,
     and an app fills its table of migrations.
+    shrunk: how much each item has lost, if they are still there with less than half of their size.
     """
 
     part: str
@@ -24,8 +29,12 @@ class ContentLoss:
     later: BackupManifest
     items: frozenset[str]
     is_major: bool
+    shrunk: Mapping[str, str] = field(default_factory=dict)
 
     def __str__(self) -> str:
+        if self.shrunk:
+            sizes = first([f"{item} ({text})" for item, text in self.shrunk.items()], 5)
+            return f"much smaller in {self.later.id} than in {self.earlier.id}: {sizes}"
         items = first(sorted(self.items), 5) if self.items else f"the part {self.part}"
         return f"missing or empty in {self.later.id}, but not in {self.earlier.id}: {items}"
 
@@ -33,13 +42,16 @@ class ContentLoss:
 def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str) -> Iterator[ContentLoss]:
     """Yield the losses of a part, the newest first, up to a major one.
 
-    Of the others, emptied items count, and the tables that were dropped last: apps and images are removed routinely.
+    Of the others, these count: items that were emptied, those that shrank from one backup to the next and are still
+    small, and the tables that were dropped last. Apps and images are removed routinely.
     """
     now = later.health(part)
     if part not in _STATEFUL or now.unlisted or not now.is_usable:
         return
     empty = now.empty
     has_dropped = False
+    small = read_sizes(later, part)
+    following = dict(small)
     for earlier in sorted(manifests, key=lambda manifest: manifest.started, reverse=True):
         if earlier.site != later.site or earlier.before_restore or earlier.started >= later.started:
             continue
@@ -51,6 +63,13 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
         if (expected or then.unlisted) and 2 * len(now.content) <= len(expected):
             yield ContentLoss(part, earlier, later, expected - now.content, is_major=True)
             return
+        sizes = read_sizes(earlier, part)
+        has_shrunk = find_shrunk(sizes, following)
+        following |= sizes
+        if shrunk := {item: text for item, text in find_shrunk(sizes, small).items() if item in has_shrunk}:
+            small = {item: amounts for item, amounts in small.items() if item not in shrunk}
+            empty -= shrunk.keys()
+            yield ContentLoss(part, earlier, later, frozenset(shrunk), is_major=False, shrunk=shrunk)
         lost = expected & empty
         empty -= lost
         if not has_dropped:
@@ -59,3 +78,13 @@ def losses(manifests: Iterable[BackupManifest], later: BackupManifest, part: str
             lost |= dropped
         if lost:
             yield ContentLoss(part, earlier, later, lost, is_major=False)
+
+
+def recent_losses(
+    manifests: Sequence[BackupManifest], later: BackupManifest, part: str, now: datetime
+) -> Iterator[ContentLoss]:
+    """Yield the `losses` that deserve a warning: major ones and shrunk items, until `REPORTED` has passed."""
+    for loss in losses(manifests, later, part):
+        noticed = min(other.started for other in (*manifests, later) if other.started > loss.earlier.started)
+        if (loss.is_major or loss.shrunk) and noticed > now - REPORTED:
+            yield loss

@@ -11,6 +11,7 @@ from runbook.store.attempts import RestoreAttempt
 from runbook.store.backup import Backup
 from runbook.store.health import PartHealth
 from runbook.store.proofs import ProofResult, proofs_of, refuted
+from runbook.store.sizes import ItemSizes, find_shrunk, read_sizes
 
 
 @dataclass(frozen=True)
@@ -78,12 +79,13 @@ class _SiteHistory:
         for backup, health in sorted(self._copies(part), key=lambda copy: bool(copy[0].manifest.before_restore)):
             is_doubtful = health.unfinished or part in self._refuted[backup.id]
             later = in_any if is_doubtful else in_trusted
-            if items := later.missing(part, health):
+            sizes = read_sizes(backup.manifest, part)
+            if items := later.missing(part, health, sizes):
                 yield backup.id, items
             if backup.manifest.is_routine:
-                in_any.add(health)
+                in_any.add(health, sizes)
                 if not is_doubtful:
-                    in_trusted.add(health)
+                    in_trusted.add(health, sizes)
 
     def last_proved(self, part: str) -> str | None:
         """Return the newest routine backup whose copy of a part has passed its proof."""
@@ -144,18 +146,24 @@ class _HeldItems:
         self._holds: set[str] = set()
         self._filled: set[str] = set()
         self._unlisted: set[str] = set()
+        self._largest: ItemSizes = {}
 
-    def add(self, health: PartHealth) -> None:
+    def add(self, health: PartHealth, sizes: ItemSizes) -> None:
         self._holds |= health.holds
         self._filled |= health.filled
         self._unlisted.add(health.unlisted)
+        for item, amounts in sizes.items():
+            largest = self._largest.setdefault(item, {})
+            largest |= {unit: max(amount, largest.get(unit, 0)) for unit, amount in amounts.items()}
 
-    def missing(self, part: str, health: PartHealth) -> list[str]:
-        """Return the items of a further copy that none of these holds, or that all of these hold empty."""
+    def missing(self, part: str, health: PartHealth, sizes: ItemSizes) -> list[str]:
+        """Return the items of a further copy that none of these holds, or that all hold empty or much smaller."""
         gone = health.holds - self._holds
         emptied = health.filled - self._filled - gone
         items = [f"{part}: {item}" for item in sorted(gone)]
         items += [f"{part}: {item} (empty in later backups)" for item in sorted(emptied)]
+        shrunk = find_shrunk(sizes, self._largest)
+        items += [f"{part}: {item} (shrunk {text} since)" for item, text in shrunk.items() if item not in emptied]
         if health.unlisted and health.unlisted not in self._unlisted:
             items.append(f"{part}: possibly items that a manifest of format 1 does not name")
         return items

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 import tarfile
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import PurePosixPath
@@ -13,6 +14,7 @@ from runbook.errors import BackupError, BecomeFailed, HostUnreachable, StepFaile
 ARCHIVE_ERRORS = (BackupError, BecomeFailed, HostUnreachable, StepFailed)
 """The errors with which the archive of one host or directory fails, while others may succeed."""
 _PIECE = 1 << 16
+_LOG = re.compile(r"(^|/)(logs?/|std(out|err)\b)|[._](log|out|err)([.-][^/]*)?$")
 
 Member = tuple[PurePosixPath, tarfile.TarInfo, Iterator[bytes] | None]
 
@@ -63,6 +65,11 @@ def checked(
             if not (content and next(content, b"")):
                 break
     yield from pending
+
+
+def is_log(path: str) -> bool:
+    """Return whether a file is named like a log, rotated or not."""
+    return bool(_LOG.search(path))
 
 
 def extents(member: tarfile.TarInfo) -> list[tuple[int, int]]:

@@ -6,6 +6,7 @@ is not encrypted.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath
@@ -17,8 +18,16 @@ from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError
 from runbook.events import Note
-from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, members
+from runbook.operations.backup.archives import ARCHIVE_ERRORS, members
 from runbook.operations.backup.identity import HostIdentity
+from runbook.operations.backup.links import (
+    DEEPEST,
+    LinkTargets,
+    find_named_files,
+    find_real_path,
+    follow_links,
+    is_below,
+)
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.start_files import start_files
 from runbook.remote.diff import before_after, compare_values, unified_diff
@@ -44,6 +53,7 @@ RESTORE_CONFIGURATION = "restore-configuration"
 
 _LARGEST = 4 << 20
 """Bytes up to which a file is compared and restored. Larger ones are not settings."""
+_LINK = "link to "
 _MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
 _UNITS = ("zookeeper", "mesos-master", "mesos-slave", "marathon", "docker")
 _START_BLOCKS = (DROP_IN, *(AllowUnitStart(unit).path for unit in _MESOS[1:]))
@@ -58,7 +68,7 @@ tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
 
 
 def known_paths(site: Site) -> tuple[str, ...]:
-    """Return the files and directories that are always saved. A restore writes nowhere else."""
+    """Return the files and directories that are always saved. A restore writes only there, or behind their links."""
     return (
         *(f"{directory}/{name}" for directory in ("/etc", "/etc/default") for name in (*_MESOS, "marathon")),
         *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in _UNITS for suffix in ("", ".d")),
@@ -75,7 +85,7 @@ def archive_script(site: Site, more: Iterable[str] = ()) -> str:
     """
     known, more = known_paths(site), tuple(more)
     paths = [f"{path}/." if path == site.zookeeper.conf_dir else path for path in known]
-    paths += (path for path in more if not _is_below(PurePosixPath(path), known))
+    paths += (path for path in more if not is_below(PurePosixPath(path), known))
     excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
     relative = " ".join(quote(path.lstrip("/")) for path in paths)
     return _ARCHIVE.format(excluded=excluded, paths=relative, followed=" ".join(map(quote, more)))
@@ -94,6 +104,15 @@ Files = Mapping[PurePosixPath, ArchivedFile]
 
 
 @dataclass(frozen=True)
+class _HostArchive:
+    """The configuration of a host as it is now: the `chunks` of its archive, their `files`, and where links lead."""
+
+    chunks: Sequence[bytes] = field(repr=False)
+    files: Files
+    links: LinkTargets
+
+
+@dataclass(frozen=True)
 class ConfigurationPlan(RestorePlan):
     """`steps`: those of each host, by its name."""
 
@@ -101,14 +120,17 @@ class ConfigurationPlan(RestorePlan):
 
 
 class ConfigurationPart(RestorablePart):
-    """A restore writes files and directories. It removes nothing, creates no link, and restarts nothing."""
+    """A restore writes files and directories. It removes nothing, creates no link, and restarts nothing.
+
+    The target of a link is saved too. It is restored behind the same link, or in its place if the host has lost it.
+    """
 
     name = "configuration"
 
     def preview(self) -> str:
         hosts = self._selected()
         counts: list[int] = []
-        lacks = _failures(lambda host: counts.append(len(self._current(host))), hosts)
+        lacks = _failures(lambda host: counts.append(len(self._current(host).files)), hosts)
         return f"{plural(sum(counts), 'path')} on {_described(len(counts), lacks)}"
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
@@ -121,10 +143,15 @@ class ConfigurationPart(RestorablePart):
     def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
         unknown: list[str] = []
         containers: dict[str, str] = {}
+        unsaved: dict[str, list[str]] = {}
 
         def save_host(host: HostParameters) -> None:
             files = start_files(self.hosts, host)
-            writer.add(_entry(host), checked(self._archive(host, files.paths), f"the configuration of {host.name}"))
+            archive = self._read(host, files.paths)
+            links = archive.links.saved
+            writer.add(_entry(host), archive.chunks, **({"links": links} if links else {}))
+            for text in self._find_unsaved(host, archive):
+                unsaved.setdefault(text, []).append(host.name)
             if files.containers:
                 writer.add_json(_containers_entry(host), files.containers)
             if files.containers or files.lack:
@@ -132,6 +159,7 @@ class ConfigurationPart(RestorablePart):
             unknown.extend(f"{daemon} on {host.name}" for daemon in files.unknown)
 
         lacks = _failures(save_host, hosts)
+        writer.uncovered += [f"on {first(sorted(on), 5)}: {text}" for text, on in sorted(unsaved.items())]
         names = [host.name for host in hosts if _item(host.name) not in lacks]
         lacks |= {item: lack for item, lack in sorted(containers.items()) if lack}
         text = _described(len(names), lacks)
@@ -139,6 +167,14 @@ class ConfigurationPart(RestorablePart):
             text += f"; could not determine the start files of {first(sorted(unknown), 5)}"
         summary = {"text": text, "hosts": names, "holds": sorted({*map(_item, names), *containers} - lacks.keys())}
         return {**summary, "lacks": lacks} if lacks else summary
+
+    def _find_unsaved(self, host: HostParameters, archive: _HostArchive) -> Iterator[str]:
+        """Name what the saved files refer to, and the archive lacks. Raises FactUnknown and HostUnreachable."""
+        yield from (f"the target of the link {link}: {reason}" for link, reason in archive.links.unsaved.items())
+        seen, _ = follow_links(archive.files, archive.links.saved, known_paths(self.site.on(host)))
+        texts = (file.content for file in archive.files.values())
+        for path in find_named_files(self.hosts.reading(host.name), texts, {*archive.files, *seen}):
+            yield f"{path}, which the configuration names"
 
     def needs(self, backup: Backup) -> list[str]:
         return [_entry(host) for host in self._restored(backup)]
@@ -175,20 +211,30 @@ class ConfigurationPart(RestorablePart):
         return {}
 
     def _plan_of(self, backup: Backup, host: HostParameters) -> ConfigurationPlan:
-        saved = _files(backup.chunks(_entry(host)), _entry(host))
+        archived = _files(backup.chunks(_entry(host)), _entry(host))
         try:
-            current = self._current(host)
+            now = self._current(host)
         except ARCHIVE_ERRORS as error:
             return ConfigurationPlan((_unreadable(host, error),))
+        known = known_paths(self.site.on(host))
+        links = backup.manifest.entries[_entry(host)].facts.get("links", {})
+        saved, _ = follow_links(archived, links, known)
+        # Only a link that is as it was saved is written through. Any other one may lead anywhere.
+        unchanged = {
+            link: target
+            for link, target in now.links.targets.items()
+            if link in links and archived[PurePosixPath(link)] == now.files[PurePosixPath(link)]
+        }
+        current, places = follow_links(now.files, unchanged, known)
         myid = saved.get(PurePosixPath(_myid(self.site.on(host))))
         identity = HostIdentity.of(backup, self.site, host, myid.content if myid else None)
-        known = known_paths(self.site.on(host))
-        differences, steps, notes = [], [], []
+        differences, notes = [], []
+        steps: dict[str, File | Directory] = {}
         for path, wanted in sorted(saved.items()):
             present = current.get(path)
             if wanted == present or str(path) in _START_BLOCKS:
                 continue
-            if not _is_below(path, known):
+            if not is_below(path, known):
                 objection: str | None = "not a path of this site's configuration"
             elif wanted.kind not in ("file", "directory"):
                 objection = f"it was a {wanted.kind}"
@@ -208,13 +254,16 @@ class ConfigurationPart(RestorablePart):
                 text = f"{path} differs, and is left alone: the host is read-only (`runbook backup extract` has it)"
                 notes.append(Note.warning(text))
             else:
-                steps.append(_step(path, wanted, present))
-                differences.append(_difference(host, path, wanted, present))
+                place = find_real_path(path, places)
+                if (parent := str(place.parent)) in now.links.missing_directories:
+                    steps.setdefault(parent, Directory(parent))
+                steps[str(place)] = _step(path, place, wanted, present)
+                differences.append(_difference(host, path, place, wanted, present))
         if _containers_entry(host) in backup.manifest.entries:
             notes.append("containers of daemons are left alone; `runbook backup extract` writes their definitions")
         if kept := _added_files(saved, current, known):
             notes.append(f"files that are not in the backup are kept: {first(kept, 20)}")
-        return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: steps})
+        return ConfigurationPlan(tuple(differences), (), tuple(notes), {host.name: list(steps.values())})
 
     def _selected(self) -> list[HostParameters]:
         if unknown := set(self.selection.hosts) - {host.name for host in self.site.hosts}:
@@ -233,12 +282,20 @@ class ConfigurationPart(RestorablePart):
             self.hosts.session(host.name), archive_script(self.site.on(host), more), "read the configuration"
         )
 
-    def _current(self, host: HostParameters) -> Files:
-        return _files(self._archive(host, start_files(self.hosts, host).paths), f"the configuration of {host.name}")
+    def _current(self, host: HostParameters) -> _HostArchive:
+        return self._read(host, start_files(self.hosts, host).paths)
 
-
-def _is_below(path: PurePosixPath, roots: Iterable[str]) -> bool:
-    return any(path.is_relative_to(root) for root in roots)
+    def _read(self, host: HostParameters, more: Sequence[str]) -> _HostArchive:
+        """Read the archive of a host; again with the targets of its links, if it has any. Raises `ARCHIVE_ERRORS`."""
+        links, roots = LinkTargets(), known_paths(self.site.on(host))
+        for depth in itertools.count():
+            chunks = list(self._archive(host, sorted({*more, *links.saved.values()})))
+            files = _files(chunks, f"the configuration of {host.name}")
+            found = [path for path, file in files.items() if file.kind.startswith(_LINK)]
+            found = [path for path in found if is_below(path, (*roots, *links.saved.values()))]
+            if depth == DEEPEST or not links.add(self.hosts.reading(host.name), found, roots):
+                break
+        return _HostArchive(chunks, files, links)
 
 
 def _entry(host: HostParameters) -> str:
@@ -290,7 +347,7 @@ def _files(chunks: Iterable[bytes], name: str) -> Files:
         elif member.isdir():
             file = ArchivedFile("directory", attributes)
         elif member.issym():
-            file = ArchivedFile(f"link to {member.linkname}", {})
+            file = ArchivedFile(f"{_LINK}{member.linkname}", {})
         else:
             file = ArchivedFile(f"file of {member.size} bytes" if content else "special file", {})
         files["/" / path] = file
@@ -311,15 +368,18 @@ def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
     return is_private or names_secret_file(path.name)
 
 
-def _step(path: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None) -> File | Directory:
+def _step(
+    path: PurePosixPath, place: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None
+) -> File | Directory:
+    """Return the step that restores `path`, which lies at `place` behind its links."""
     mode, owner, group = (wanted.attributes[name] for name in ("mode", "owner", "group"))
     if wanted.kind == "directory":
-        return Directory(str(path), mode, owner, group)
-    return File(str(path), wanted.content, mode, owner, group, secret=_is_secret(path, wanted, present))
+        return Directory(str(place), mode, owner, group)
+    return File(str(place), wanted.content, mode, owner, group, secret=_is_secret(path, wanted, present))
 
 
 def _difference(
-    host: HostParameters, path: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None
+    host: HostParameters, path: PurePosixPath, place: PurePosixPath, wanted: ArchivedFile, present: ArchivedFile | None
 ) -> Difference:
     attributes = compare_values(present.attributes if present else {}, wanted.attributes)
     content = ""
@@ -333,6 +393,8 @@ def _difference(
         summary = "replace content"
     else:
         summary = f"set {', '.join(attributes)}"
+    if place != path:
+        summary += f" at {place}"
     diff = content + before_after(attributes)
     # The step that writes the file records the change. With `waits`, this row only confirms it, and is not counted.
     return Difference(host.name, str(path), summary, diff, overwrites=present is not None, waits=True)
@@ -349,5 +411,5 @@ def _added_files(
     saved: Mapping[PurePosixPath, ArchivedFile], current: Mapping[PurePosixPath, ArchivedFile], known: Sequence[str]
 ) -> list[str]:
     """Return the files below the `known` paths that the backup does not have."""
-    added = (path for path in sorted(current.keys() - saved) if _is_below(path, known))
+    added = (path for path in sorted(current.keys() - saved) if is_below(path, known))
     return [str(path) for path in added if current[path].kind != "directory"]

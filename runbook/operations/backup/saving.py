@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -14,7 +15,7 @@ from runbook._util.wording import first, plural, size
 from runbook.chapter import section
 from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed
 from runbook.events import Note, emit_note, emit_progress
-from runbook.operations.backup import conclusions
+from runbook.operations.backup import conclusions, lost_store
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
@@ -23,6 +24,7 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
+from runbook.records.record import parent_of
 from runbook.remote.checks import CheckOutcome, CheckResult, check
 from runbook.remote.engine.choices import BACKUP, record_choice
 from runbook.remote.hosts import Hosts
@@ -36,6 +38,9 @@ from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.choosing import last
+from runbook.store.layout import MARKER
+from runbook.store.losses import recent_losses
+from runbook.store.manifest import BackupManifest
 from runbook.store.proofs import ProofResult, keep_proofs
 from runbook.views.tables import Table
 
@@ -172,6 +177,7 @@ class BackUp(Operation):
         """Save the parts and return their results. In mode `verify`, check the last such backup instead.
 
         Raises BackupError. If a part or an item fails, the others are saved, and the backup is marked as partial.
+        If the store of the site's earlier backups is gone, the backup is made in a new one, and the section fails.
         """
         if self.mode is Mode.VERIFY:
             result = self.check("the last backup has all parts and is intact", self._is_intact, deadline=0)
@@ -187,7 +193,11 @@ class BackUp(Operation):
             for text in self._unsaved_registries():
                 emit_note(Note.detail(f"not covered: {text}"))
             return self.changes()
-        with Store.create(self._root).writer(self.site.name, self._recipients) as writer:
+        is_new = not os.path.lexists(self._root / MARKER)
+        store = Store.create(self._root)
+        if is_new:
+            emit_note(f"created a new store of backups: {store.root}")
+        with store.writer(self.site.name, self._recipients) as writer:
             writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
             writer.uncovered += self._unsaved_registries()
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
@@ -195,6 +205,15 @@ class BackUp(Operation):
         for text in manifest.uncovered:
             emit_note(Note.detail(f"not covered: {text}"))
         conclusions.of_backup(manifest, writer.new_bytes).record()
+        self._warn_of_losses(store, manifest)
+        earlier = None
+        if is_new:
+            earlier = lost_store.find_last_record(parent_of(self.directory), self.site.name, store.root)
+        self.store(lost_store.STORE, lambda: str(store.root))
+        if earlier:
+            message = f"{store.root}: the earlier backups are gone, such as that of the record {earlier}"
+            hint = "is its disk mounted? If not, move the new store away, mount the disk, and back up again"
+            raise BackupError(f"{message}; {backup.id} is in a new store", hint)
         if not manifest.complete:
             whole = [name for name in manifest.parts if name not in manifest.shortcomings]
             message = f"backup {backup.id} is partial in {', '.join(manifest.shortcomings)}"
@@ -204,6 +223,15 @@ class BackUp(Operation):
         sizes = f"{size(manifest.size)}, of which {size(writer.new_bytes)} are new"
         emit_note(Note.detail(f"backup {backup.id} is complete: {sizes}"))
         return self.changes()
+
+    @staticmethod
+    def _warn_of_losses(store: Store, manifest: BackupManifest) -> None:
+        """Warn of content that the backups before this one have, and that it lacks."""
+        manifests = [backup.manifest for backup in store.readable(manifest.site)]
+        for part in manifest.parts:
+            for loss in recent_losses(manifests, manifest, part, manifest.finished):
+                hint = f"is a disk not mounted? `prune` keeps {loss.earlier.id} until you accept the loss there"
+                emit_note(Note.warning(f"content was lost: {loss}; {hint}"))
 
     def _unsaved_registries(self) -> list[str]:
         """Name the registries among the site's apps whose images this backup lacks, each with a hint."""

@@ -23,14 +23,13 @@ from runbook.operations.backup.standing import RestoreStanding
 from runbook.remote.hosts import Hosts
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
-from runbook.store.losses import losses
+from runbook.store.losses import REPORTED, recent_losses
 from runbook.store.manifest import CLOCK_SKEW
 from runbook.store.proofs import ProofResult, proofs_of, refuted
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
 PROVE = "run `runbook backup verify DIR --restore SITE`"
-LOSS_REPORTED = timedelta(days=7)
-"""How long lost content is reported. It may have been removed on purpose, so the warning must end."""
+LOSS_REPORTED = REPORTED  # the released name
 
 
 def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Finding]:
@@ -119,20 +118,15 @@ def _of_part(kind: type[Part], backups: Sequence[Backup], limits: Thresholds, no
     yield _aged("backup.last", part, "the last backup", now - last.manifest.started, limits.backup_hours, last.id, MAKE)
     if shortcoming:
         yield Finding(part, "the newest backup is not whole", evidence, hint, Severity.WARNING, id="backup.partial")
-    for loss in losses((backup.manifest for backup in backups), last.manifest, part):
-        if loss.is_major and _first_after(backups, loss.earlier.started) > now - LOSS_REPORTED:
-            hint = f"unless it was removed on purpose, restore it with --backup {loss.earlier.id}"
-            yield Finding(
-                part, "the last backup has lost content", str(loss), hint, Severity.WARNING, id="backup.content-lost"
-            )
+    for loss in recent_losses([backup.manifest for backup in backups], last.manifest, part, now):
+        hint = f"unless it was removed on purpose, restore it with --backup {loss.earlier.id}"
+        yield Finding(
+            part, "the last backup has lost content", str(loss), hint, Severity.WARNING, id="backup.content-lost"
+        )
     if part in refuted(last):  # a later proof of an older backup must not hide this
         yield _proved(part, [last], limits, now)
     elif kind.prove is not Part.prove:
         yield _proved(part, backups, limits, now)
-
-
-def _first_after(backups: Sequence[Backup], time: datetime) -> datetime:
-    return min(backup.manifest.started for backup in backups if backup.manifest.started > time)
 
 
 def _proved(part: str, backups: Sequence[Backup], limits: Thresholds, now: datetime) -> Finding:

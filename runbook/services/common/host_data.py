@@ -80,6 +80,21 @@ def data_volumes(definition: Json) -> tuple[DataVolume, ...]:
     return tuple(sorted({volume for read in readers for volume in read(definition)}))
 
 
+def read_paths(app: Json) -> tuple[str, ...]:
+    """Return the paths of its host that an app of Marathon only reads, sorted: volumes, and files that it fetches."""
+    container = app.get("container") or {}
+    volumes = [volume for volume in container.get("volumes") or () if not _is_writable(volume)]
+    paths = [volume.name for declared in volumes for volume in _declared(declared, "")]
+    for pair in (container.get("docker") or {}).get("parameters") or ():
+        source, _, rest = str(pair.get("value")).partition(":")
+        key = str(pair.get("key")).lstrip("-")
+        if key == "env-file" or (key in ("volume", "v") and "ro" in re.split("[:,]", rest)):
+            paths.append(source)
+    uris = [*(app.get("uris") or ()), *(item.get("uri") for item in app.get("fetch") or ())]
+    paths += [str(uri).removeprefix("file://") for uri in uris]
+    return tuple(sorted({path for path in paths if path.startswith("/") and not is_host_access(path)}))
+
+
 def is_host_access(path: str) -> bool:
     """Return whether a path is one that agents for monitoring and logs mount to watch the host, not to keep data."""
     return bool(_HOST_ACCESS.fullmatch(path))

@@ -11,6 +11,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from graphlib import CycleError, TopologicalSorter
+from pathlib import PurePosixPath
 from typing import Any
 
 import pandas as pd
@@ -28,12 +29,14 @@ from runbook.events import Note, emit_progress
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.apps import service_ports
 from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
+from runbook.operations.backup.configuration import known_paths
+from runbook.operations.backup.links import is_below
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.remote.checks import CheckOutcome, Precondition, require
 from runbook.remote.engine.change import Change
 from runbook.remote.gates.request import GateRequest
 from runbook.secrets import mask
-from runbook.services.common.host_data import host_data
+from runbook.services.common.host_data import host_data, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
@@ -49,6 +52,7 @@ from runbook.services.marathon.definitions import (
     without_fields,
 )
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.mysql.places import directories_of
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 
@@ -105,11 +109,17 @@ class AppDefinitions(RestorablePart):
 
     def _uncovered_data(self, apps: Sequence[App]) -> list[str]:
         covered = {*self.selection.data, self._mysql}
-        return [
-            f"the data of {app['id']} in {', '.join(data)}"
-            for app in apps
-            if (data := host_data(app)) and app["id"] not in covered
+        saved = [
+            *known_paths(self.site),
+            *(path for app in apps if app["id"] in covered for path in directories_of(app)),
         ]
+        texts = []
+        for app in apps:
+            if (data := host_data(app)) and app["id"] not in covered:
+                texts.append(f"the data of {app['id']} in {', '.join(data)}")
+            if paths := [path for path in read_paths(app) if not is_below(PurePosixPath(path), saved)]:
+                texts.append(f"the files that {app['id']} reads in {', '.join(paths)}")
+        return texts
 
     @property
     def _mysql(self) -> str | None:

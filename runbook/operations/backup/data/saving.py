@@ -8,7 +8,7 @@ from typing import Any
 
 from runbook._util.wording import first
 from runbook.errors import HostTimeout, HostUnreachable
-from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked
+from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, is_log
 from runbook.operations.backup.data.directory import AppDirectory, objection_to
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
@@ -60,16 +60,14 @@ class DataSurvey:
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         """Add the archives, and return the summary of the part. Its `apps` are those whose data is whole."""
         writer.uncovered += self._uncovered
-        empty = []
+        sizes = {}
         warnings = {}
         for directory in self.directories:
             try:
-                files, messages = self._add(writer, directory)
+                sizes[directory.item], messages = self._add(writer, directory)
             except ARCHIVE_ERRORS as error:
                 self.lacks[directory.item] = error.message
                 continue
-            if not files:
-                empty.append(directory.item)
             if messages:
                 warnings[directory.item] = first(messages, _NAMED)
         writer.uncovered += [f"{item}: {text}" for item, text in warnings.items()]
@@ -81,17 +79,25 @@ class DataSurvey:
             "holds": sorted(directory.item for directory in self.directories),
             "apps": sorted({app for directory in whole for app in self._owners[directory]} - damaged),
         }
-        optional = {"empty": sorted(empty), "lacks": self.lacks, "unfinished": bool(self._marked), "warnings": warnings}
+        empty = sorted(item for item, amounts in sizes.items() if not amounts["files"])
+        optional = {
+            "sizes": sizes,
+            "empty": empty,
+            "lacks": self.lacks,
+            "unfinished": bool(self._marked),
+            "warnings": warnings,
+        }
         return summary | {key: value for key, value in optional.items() if value}
 
-    def _add(self, writer: BackupWriter, directory: AppDirectory) -> tuple[int, list[str]]:
-        """Save a directory, and return the number of its files and the warnings of tar."""
-        files = 0
+    def _add(self, writer: BackupWriter, directory: AppDirectory) -> tuple[dict[str, int], list[str]]:
+        """Save a directory. Return its files and their bytes without logs, and the warnings of tar."""
+        amounts = {"files": 0, "bytes": 0}
         warnings: list[str] = []
 
         def count(member: tarfile.TarInfo) -> None:
-            nonlocal files
-            files += not member.isdir()
+            amounts["files"] += not member.isdir()
+            if not is_log(member.name):
+                amounts["bytes"] += member.size
 
         writer.add(
             directory.entry,
@@ -102,7 +108,7 @@ class DataSurvey:
             attributes=True,
             unfinished=directory in self._marked,
         )
-        return files, warnings
+        return amounts, warnings
 
     def _apps(self) -> dict[str, App | None]:
         with Marathon.of(self._hosts.site) as marathon:

@@ -189,6 +189,32 @@ def test_a_backup_is_encrypted_and_names_what_it_leaves_out(cluster: dict[str, s
     assert not any(b"saved rows" in path.read_bytes() for path in Path("backups").rglob("*") if path.is_file())
 
 
+def test_a_new_store_is_announced(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    back_up()
+    back_up()
+    assert notes(emitted).count(f"created a new store of backups: {Path('backups').absolute()}") == 1
+
+
+def test_a_store_that_is_gone_raises_the_alarm_after_the_backup(cluster: dict[str, str]) -> None:
+    back_up()
+    Path("backups").rename("unmounted")
+    Path("backups").mkdir()
+    back_up(directory="elsewhere", mode="plan")
+    with pytest.raises(BackupError, match="the earlier backups are gone") as raised:
+        back_up()
+    assert "is its disk mounted?" in raised.value.hint
+    assert store().find().manifest.complete
+
+
+def test_a_backup_warns_of_what_the_one_before_had(cluster: dict[str, str], emitted: list[events.Event]) -> None:
+    InMemory.hooks["database.save"] = lambda: {"rows": {"shop.orders": 5000}}
+    good = back_up()
+    assert "content was lost" not in notes(emitted)
+    InMemory.hooks["database.save"] = lambda: {"rows": {"shop.orders": 3}}
+    back_up()
+    assert f"than in {good.id}: table shop.orders (from 5,000 rows to 3)" in notes(emitted)
+
+
 def test_a_plan_writes_nothing(cluster: dict[str, str], emitted: list[events.Event]) -> None:
     back_up("plan")
     assert of_kind(emitted, "step", "status") == ["would change"] * 4

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from runbook.errors import BackupError
-from runbook.operations.backup import configuration
+from runbook.operations.backup import configuration, links
 from runbook.operations.backup.addresses import ENTRY
 from runbook.operations.backup.archives import checked
 from runbook.operations.backup.configuration import ConfigurationPart
@@ -26,6 +26,7 @@ from tests.support.hosts.loopback import Fleet, running
 from tests.support.running.backup_parts import restored, saved, summaries
 
 ARCHIVE = "configuration/node1.tar"
+CERTIFICATE = "docker/certs.d/127.0.0.1:8600/ca.crt"
 FILES = {
     "mesos-master/ip": "127.0.0.1\n",
     "mesos-master/hostname": "master-a.example.org\n",
@@ -33,7 +34,7 @@ FILES = {
     "mesos-master/max_slave_ping_timeouts": "9\n",
     "mesos-master/credentials": "otter-over-sand\n",
     "docker/key.json": "{}",
-    "docker/certs.d/127.0.0.1:8600/ca.crt": "certificate",
+    CERTIFICATE: "certificate",
     "hdp/zoo.cfg": "maxClientCnxns=200\nserver.1=127.0.0.1:2888:3888\n",
 }
 
@@ -197,6 +198,70 @@ def test_nothing_is_written_through_a_link(part: ConfigurationPart, etc: Path, t
     plan = part.plan(backup)
     assert f"{name} is a link to" in plan.differences[-1].obstacle
     assert [step.path for step in plan.steps["node1"]] == [f"{etc}/conf/zoo.cfg"]
+
+
+@pytest.fixture
+def checkout(etc: Path) -> Path:
+    """A file and a directory are links into a checkout. In that directory, one file is a link again."""
+    checkout = etc / "checkout"
+    checkout.mkdir()
+    for name in (CERTIFICATE, "mesos-master/quorum", "mesos-master"):
+        (etc / name).rename(checkout / Path(name).name)
+        (etc / name).symlink_to(checkout / Path(name).name)
+    return checkout
+
+
+@pytest.mark.parametrize("lost", ["", "mesos-master", "mesos-master/ip", "quorum", "ca.crt"])
+def test_the_targets_of_links_come_back(part: ConfigurationPart, etc: Path, checkout: Path, tmp_path: Path, lost: str):
+    backup = saved(part, tmp_path / "store")
+    assert (part.compare(backup), backup.manifest.uncovered) == ((), ())
+    (checkout / lost).rename(tmp_path / "lost")
+    restored(part, backup)
+    assert {name: (etc / name).read_text() for name in FILES} == FILES
+    assert (etc / CERTIFICATE).is_symlink()
+
+
+def test_a_lost_link_comes_back_as_what_it_led_to(part: ConfigurationPart, etc: Path, checkout: Path, tmp_path: Path):
+    backup = saved(part, tmp_path / "store")
+    (etc / "mesos-master").unlink()
+    shutil.rmtree(checkout / "mesos-master")
+    restored(part, backup)
+    assert {name: (etc / name).read_text() for name in FILES} == FILES
+    assert not (checkout / "mesos-master").exists()
+
+
+def test_a_link_that_has_changed_is_not_written_through(
+    part: ConfigurationPart, etc: Path, checkout: Path, tmp_path: Path
+):
+    backup = saved(part, tmp_path / "store")
+    (tmp_path / "other").write_text("of someone else")
+    (etc / CERTIFICATE).unlink()
+    (etc / CERTIFICATE).symlink_to(tmp_path / "other")
+    plan = part.plan(backup)
+    assert "ca.crt is a link to" in plan.differences[-1].obstacle
+    assert not plan.steps
+
+
+def test_what_the_configuration_refers_to_is_saved_or_named(
+    part: ConfigurationPart, etc: Path, fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(links, "LARGEST_TARGET", 100_000)
+    fleet["node1"].program("rpm", 'for path; do :; done; echo "file $path is not owned by any package"; exit 1')
+    (etc / "large").write_bytes(b"x" * 200_000)
+    for name in ("trust.jks", "in-a-comment", "master.log"):
+        (tmp_path / name).touch()
+    for name, target in {"a": "large", "b": "nothing", "c": ".", "d": "mesos-master/ip", "e": "/dev/null"}.items():
+        (etc / "docker" / name).symlink_to(etc / target)
+    (etc / "mesos-master/files").write_text(
+        f"file://{tmp_path}/trust.jks,{tmp_path}/missing\n# {tmp_path}/in-a-comment\n{tmp_path}/master.log"
+    )
+    uncovered = saved(part, tmp_path / "store").manifest.uncovered
+    assert sorted(text.replace(str(etc), "") for text in uncovered) == [
+        f"on node1: {tmp_path}/trust.jks, which the configuration names",
+        "on node1: the target of the link /docker/a: /large, which has more than 100.0 kB",
+        "on node1: the target of the link /docker/b: /nothing, which does not exist",
+        "on node1: the target of the link /docker/c: , which contains the configuration itself",
+    ]
 
 
 def archive_of(*members: tuple[str, bytes]) -> bytes:

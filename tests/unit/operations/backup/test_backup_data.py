@@ -24,6 +24,7 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
 from runbook.store import Backup, Recipients, Store
+from runbook.store.losses import losses
 from tests.support.hosts.loopback import Fleet
 from tests.support.hosts.ssh_server import SshServer
 from tests.support.running.backup_parts import restored, saved, summaries
@@ -79,6 +80,27 @@ def backup(part: DataPart, directory: Path, tmp_path: Path) -> Backup:
     assert part.compare(made) == ()
     (directory / "later").write_text("later")
     return made
+
+
+def find_losses(part: DataPart, earlier: Backup) -> list[str]:
+    """Back up again, and describe what has shrunk."""
+    later = saved(part, earlier.blobs.root).manifest
+    return [text for loss in losses([earlier.manifest], later, "data") for text in loss.shrunk.values()]
+
+
+def test_a_disk_that_is_not_mounted_is_a_loss(part: DataPart, backup: Backup, directory: Path, tmp_path: Path) -> None:
+    directory.rename(tmp_path / "unmounted")
+    directory.mkdir()
+    (directory / "app.pid").write_text("42\n")
+    assert find_losses(part, backup) == ["from 2.6 MB to 3 Bytes"]
+
+
+def test_rotated_logs_are_no_loss(part: DataPart, directory: Path, tmp_path: Path) -> None:
+    (directory / "access.log").write_bytes(os.urandom(4 << 20))
+    earlier = saved(part, tmp_path / "store")
+    (directory / "access.log").write_text("")
+    (directory / "access.log.1.gz").write_text("small")
+    assert find_losses(part, earlier) == []
 
 
 def test_directory_is_moved_aside_and_restored(part: DataPart, backup: Backup, directory: Path) -> None:

@@ -1,0 +1,130 @@
+"""What the configuration of a host refers to: the targets of its symbolic links, and the files that it names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+from typing import TypeVar
+
+from runbook._util.wording import size
+from runbook.facts import HostFacts
+from runbook.facts.disks import QuickUsage
+from runbook.facts.files import PathStatus, RealPath
+from runbook.facts.packages import OwningPackage
+from runbook.operations.backup.archives import is_log
+from runbook.steps.installing import from_packages
+
+Content = TypeVar("Content")
+
+LARGEST_TARGET = 16 << 20
+"""Bytes up to which the target of a link counts as configuration. A link may also lead to logs or data."""
+DEEPEST = 3
+"""How many links are followed in a row, each in the target of the one before."""
+_VOLATILE = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lock", "/var/log")
+_OF_SYSTEM = re.compile(r"/(s?bin|lib(64)?|usr(?!/local/))/")
+_PATH = re.compile(rb"(?:(?<=file://)|(?<![\w/.$}-]))/[\w.@+-]+(?:/[\w.@+-]+)+")
+
+
+def is_below(path: PurePosixPath, roots: Iterable[str]) -> bool:
+    """Return whether a path is one of `roots`, or lies in one."""
+    return any(path.is_relative_to(root) for root in roots)
+
+
+@dataclass
+class LinkTargets:
+    """Where the links in the configuration of one host lead.
+
+    targets: the real path of each link that is followed, whether or not something is there.
+    unsaved: why the target of a link is not in the archive, by the link.
+    missing_directories: the parents of targets that are missing too.
+    """
+
+    targets: dict[str, str] = field(default_factory=dict)
+    unsaved: dict[str, str] = field(default_factory=dict)
+    missing_directories: set[str] = field(default_factory=set)
+    _seen: set[PurePosixPath] = field(default_factory=set)
+
+    @property
+    def saved(self) -> dict[str, str]:
+        """Those of `targets` that the archive gets."""
+        return {link: target for link, target in self.targets.items() if link not in self.unsaved}
+
+    def add(self, host: HostFacts, links: Iterable[PurePosixPath], roots: Collection[str]) -> bool:
+        """Resolve the links that are new, and return whether the archive needs further paths.
+
+        `roots` are the paths that are always saved. Raises FactUnknown, and the errors of a connection.
+        """
+        new = sorted(set(links) - self._seen)
+        self._seen.update(new)
+        before = set(self.saved.values())
+        host.load(RealPath(str(link)) for link in new)
+        for link in new:
+            target = PurePosixPath(host.need(RealPath(str(link))))
+            if not is_below(target, (*roots, *_VOLATILE)):
+                self._add(host, link, target, roots)
+        return set(self.saved.values()) != before
+
+    def _add(self, host: HostFacts, link: PurePosixPath, target: PurePosixPath, roots: Collection[str]) -> None:
+        file = host.value(PathStatus(str(target)))
+        if file is None:
+            self.targets[str(link)] = str(target)
+            self.unsaved[str(link)] = f"{target}, which does not exist"
+            if host.value(PathStatus(str(target.parent))) is None:
+                self.missing_directories.add(str(target.parent))
+        elif any(PurePosixPath(path).is_relative_to(target) for path in (link, *roots)):
+            self.unsaved[str(link)] = f"{target}, which contains the configuration itself"
+        elif (host.value(QuickUsage(str(target))) or file.size) > LARGEST_TARGET:
+            self.unsaved[str(link)] = f"{target}, which has more than {size(LARGEST_TARGET)}"
+        else:
+            self.targets[str(link)] = str(target)
+
+
+def follow_links(
+    files: Mapping[PurePosixPath, Content], targets: Mapping[str, str], roots: Collection[str]
+) -> tuple[dict[PurePosixPath, Content], dict[PurePosixPath, str]]:
+    """Return the files as a daemon sees them: each link of `targets` below `roots` is replaced by its target.
+
+    The second value has the real path behind each such link.
+    """
+    seen = {path: file for path, file in files.items() if not is_below(path, targets.values())}
+    places: dict[PurePosixPath, str] = {}
+    links = {PurePosixPath(link): target for link, target in targets.items() if is_below(PurePosixPath(link), roots)}
+    for _ in range(DEEPEST):
+        places |= links
+        inner_links = {}
+        for link, target in links.items():
+            seen.pop(link, None)
+            for path in (path for path in files if path.is_relative_to(target)):
+                seen[link / path.relative_to(target)] = files[path]
+                if str(path) in targets:
+                    inner_links[link / path.relative_to(target)] = targets[str(path)]
+        links = inner_links
+    return seen, places
+
+
+def find_real_path(path: PurePosixPath, places: Mapping[PurePosixPath, str]) -> PurePosixPath:
+    """Return where a path lies on the host, given the `places` of `follow_links`."""
+    for link in (path, *path.parents):
+        if link in places:
+            return places[link] / path.relative_to(link)
+    return path
+
+
+def find_named_files(host: HostFacts, texts: Iterable[bytes], saved: Collection[PurePosixPath]) -> Iterator[str]:
+    """Yield the files that these texts name, such as a key store, and that neither `saved` nor a package has.
+
+    Programs, logs and directories are left out. Raises FactUnknown, and the errors of a connection.
+    """
+    lines = (line for text in texts for line in text.splitlines() if not line.lstrip().startswith(b"#"))
+    named = {PurePosixPath(match.decode()) for line in lines for match in _PATH.findall(line)}
+    candidates = [str(path) for path in sorted(named - set(saved)) if _may_be_settings(path)]
+    for file in host.existing(map(PathStatus, candidates)):
+        is_plain = file.kind == "file" and not file.mode & 0o111
+        if is_plain and from_packages(host, OwningPackage(file.path)) is None:
+            yield file.path
+
+
+def _may_be_settings(path: PurePosixPath) -> bool:
+    return not (is_below(path, _VOLATILE) or _OF_SYSTEM.match(str(path)) or is_log(str(path)) or path.suffix == ".pid")
