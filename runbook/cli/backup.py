@@ -191,6 +191,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     is 1 if a backup is damaged, or if none is complete. With SITE, only its own backups are checked. With --restore,
     DIR may be left out.
     """
+    from runbook.operations.backup.software.hollow import UncountedPackages
     from runbook.signing.allowed_signers import AllowedSigners
 
     if site is not None:
@@ -208,6 +209,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
             echo(line, err=True)
     intact: set[str] = set()  # backups share most of their files
     verified = []
+    packages = UncountedPackages(backups)
     for item in backups:
         files = {entry.stored: name for name, entry in item.manifest.entries.items() if entry.stored not in intact}
         try:
@@ -218,6 +220,9 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
             with showing_progress():
                 item.require_intact(files.values())
             intact.update(files)
+            if unjudged := packages.require_files(item):
+                doubt = f"{item.id}: could not determine whether these packages have their files: {', '.join(unjudged)}"
+                echo(f"{doubt}; add --identity, or make a new backup and verify again", err=True)
         except BackupError as error:
             errors[item.id] = error
             continue

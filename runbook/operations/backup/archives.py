@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import io
+import posixpath
 import re
 import tarfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator
+from contextlib import closing
+from itertools import chain
 from pathlib import PurePosixPath
 from typing import Self, cast
 
+from runbook._util.wording import first, plural
 from runbook.errors import BackupError, BecomeFailed, HostUnreachable, StepFailed
+from runbook.remote.ssh.shell import quote
 
 ARCHIVE_ERRORS = (BackupError, BecomeFailed, HostUnreachable, StepFailed)
 """The errors with which the archive of one host or directory fails, while others may succeed."""
 _PIECE = 1 << 16
 _LOG = re.compile(r"(^|/)(logs?/|std(out|err)\b)|[._](log|out|err)([.-][^/]*)?$")
+_LAST = "/dev/null"
+"""The last path of a list shows that `find` ran to its end. Its status does not: it is 1 if a file vanishes."""
+_COUNT_HINT = "check the free space, the disks and the programs of that host, and back up again"
 
 Member = tuple[PurePosixPath, tarfile.TarInfo, Iterator[bytes] | None]
 
@@ -29,7 +37,9 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
     source = ChunkReader(iter(chunks))
     links: set[PurePosixPath] = set()
     try:
-        with tarfile.open(fileobj=source, mode="r|", bufsize=_PIECE, tarinfo=_StrictHeader) as archive:
+        with tarfile.open(
+            fileobj=source, mode="r|", bufsize=_PIECE, tarinfo=_StrictHeader, encoding="utf-8"
+        ) as archive:
             while member := archive.next():
                 archive.members.clear()  # type: ignore[attr-defined]  # it would remember every member
                 path = PurePosixPath(member.name)
@@ -70,6 +80,75 @@ def checked(
 def is_log(path: str) -> bool:
     """Return whether a file is named like a log, rotated or not."""
     return bool(_LOG.search(path))
+
+
+def list_script(paths: str, excluded: Iterable[str] = ()) -> str:
+    """Return the sh text that lists, for `counted`, all that tar must pack of `paths`, which are words of sh."""
+    tests = "".join(f" ! -path {quote(path)}" for path in excluded)
+    return f"find {paths} {_LAST} ! -type s{tests} -printf '%i,%C@ %p\\0' 2>/dev/null; printf '\\0'\n"
+
+
+def counted(
+    read: Callable[[], Generator[bytes, None, None]],
+    name: str,
+    observe: Callable[[tarfile.TarInfo], None] = lambda member: None,
+) -> Iterator[bytes]:
+    """Like `checked`, but also raise StepFailed if the archive lacks a file that the host had all the time.
+
+    `read` starts a script that prints the output of `list_script`, and then the archive. Only if a listed file does not
+    arrive is it started again, for its list alone: a file that was deleted, renamed or replaced meanwhile is no lack.
+    """
+    awaited: dict[int, int] = {}  # hashes, because a directory may have millions of files
+
+    def note_arrival(member: tarfile.TarInfo) -> None:
+        awaited.pop(hash(posixpath.normpath(member.name)), None)
+        observe(member)
+
+    with closing(read()) as stream:
+        listing = _FileList(stream, name)
+        awaited.update((hash(path), hash(stamp)) for path, stamp in listing)
+        yield from checked(chain([listing.rest], stream), name, note_arrival)
+    if awaited:
+        with closing(read()) as stream:
+            unchanged = [path for path, stamp in _FileList(stream, name) if awaited.get(hash(path)) == hash(stamp)]
+        require_arrival(name, unchanged)
+
+
+def require_arrival(place: str, missing: Collection[str]) -> None:
+    """Raise StepFailed if there are `missing` paths: those that were listed on a host, and are not in the copy."""
+    if missing:
+        message = f"{place}: the copy lacks {plural(len(missing), 'file')} of the host: {first(sorted(missing), 3)}"
+        raise StepFailed(message, _COUNT_HINT)
+
+
+class _FileList:
+    """The output of `list_script` at the beginning of a stream. `rest`: what was read beyond its end."""
+
+    def __init__(self, chunks: Iterator[bytes], name: str) -> None:
+        self._chunks = chunks
+        self._name = name
+        self.rest = b""
+
+    def __iter__(self) -> Iterator[tuple[str, str]]:
+        """Yield each path, with its inode and time of change. Raises StepFailed if the list is incomplete."""
+        path = ""
+        for record in self._read_records():
+            stamp, _, path = record.decode("utf-8", "surrogateescape").partition(" ")
+            if path != _LAST:
+                yield posixpath.normpath(path), stamp
+        if path != _LAST:
+            raise StepFailed(f"{self._name}: `find` did not list its files", _COUNT_HINT)
+
+    def _read_records(self) -> Iterator[bytes]:
+        for chunk in self._chunks:
+            data, start = self.rest + chunk, 0
+            while (end := data.find(b"\0", start)) > start:
+                yield data[start:end]
+                start = end + 1
+            if end == start:
+                self.rest = data[end + 1 :]
+                return
+            self.rest = data[start:]
 
 
 def extents(member: tarfile.TarInfo) -> list[tuple[int, int]]:

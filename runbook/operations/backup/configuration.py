@@ -18,7 +18,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError
 from runbook.events import Note
-from runbook.operations.backup.archives import ARCHIVE_ERRORS, members
+from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, list_script, members
 from runbook.operations.backup.identity import HostIdentity
 from runbook.operations.backup.links import (
     DEEPEST,
@@ -62,8 +62,12 @@ _ARCHIVE = """\
 cd / || exit 1
 set --
 for p in {paths}; do if [ -e "$p" ] || [ -L "$p" ]; then set -- "$@" "$p"; fi; done
-for p in {followed}; do if [ -L "$p" ] && p=$(readlink -e "$p"); then set -- "$@" "${{p#/}}"; fi; done
-tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
+for p in {followed}; do
+  [ -L "$p" ] && [ -e "$p" ] || continue
+  target=$(readlink -e "$p") && [ -n "$target" ] || {{ echo "readlink gave no target of $p" >&2; exit 1; }}
+  set -- "$@" "${{target#/}}"
+done
+{listing}tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
 """
 
 
@@ -78,17 +82,19 @@ def known_paths(site: Site) -> tuple[str, ...]:
     )
 
 
-def archive_script(site: Site, more: Iterable[str] = ()) -> str:
+def archive_script(site: Site, more: Iterable[str] = (), *, listed: bool = False) -> str:
     """Return the sh text that prints the archive of the known paths, and of `more`.
 
     It follows the links in `more`, and conf_dir, which Hadoop's distribution makes one.
+    `listed`: begin with the list of its files, for `archives.counted`.
     """
     known, more = known_paths(site), tuple(more)
     paths = [f"{path}/." if path == site.zookeeper.conf_dir else path for path in known]
     paths += (path for path in more if not is_below(PurePosixPath(path), known))
     excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
     relative = " ".join(quote(path.lstrip("/")) for path in paths)
-    return _ARCHIVE.format(excluded=excluded, paths=relative, followed=" ".join(map(quote, more)))
+    listing = list_script('"$@"', (path.lstrip("/") for path in _START_BLOCKS)) if listed else ""
+    return _ARCHIVE.format(excluded=excluded, paths=relative, followed=" ".join(map(quote, more)), listing=listing)
 
 
 @dataclass(frozen=True)
@@ -278,9 +284,9 @@ class ConfigurationPart(RestorablePart):
         return [host for host in self._selected() if host not in lacking]
 
     def _archive(self, host: HostParameters, more: Iterable[str]) -> Iterator[bytes]:
-        return read_stream(
-            self.hosts.session(host.name), archive_script(self.site.on(host), more), "read the configuration"
-        )
+        session, script = self.hosts.session(host.name), archive_script(self.site.on(host), more, listed=True)
+        name = f"the configuration of {host.name}"
+        return counted(lambda: read_stream(session, script, "read the configuration"), name)
 
     def _current(self, host: HostParameters) -> _HostArchive:
         return self._read(host, start_files(self.hosts, host).paths)

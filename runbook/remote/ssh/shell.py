@@ -17,6 +17,7 @@ import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from runbook._util.pipes import pipeline as pipeline
 from runbook.facts.docker import LEAVE_STOPPED
 from runbook.facts.lines import Facts as Facts
 from runbook.facts.lines import facts as facts

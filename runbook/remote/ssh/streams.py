@@ -4,7 +4,7 @@
     write_stream(session, "cat > /x.part && input_complete && mv /x.part /x", chunks, "write /x")
 
 Scripts run as root, like all others. Each has its own channel on the host's connection, so several can run at once.
-POSIX sh has no `pipefail`: a script with a pipe must itself fail if the first command does.
+POSIX sh has no `pipefail`: join commands with `shell.pipeline`.
 """
 
 from __future__ import annotations

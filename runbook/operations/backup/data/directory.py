@@ -8,7 +8,8 @@ Sources: tar(1) and sparse.c of GNU; tar.spec of Red Hat, which adds `--xattrs` 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator
+from contextlib import closing
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import PurePosixPath
@@ -16,6 +17,7 @@ from pathlib import PurePosixPath
 from runbook.facts.containers import running_containers
 from runbook.facts.disks import Disk, DiskSpace
 from runbook.facts.files import PathStatus, RealPath
+from runbook.operations.backup.archives import list_script
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
 from runbook.remote.engine.step import check_path
 from runbook.remote.hosts import Hosts
@@ -146,9 +148,10 @@ class AppDirectory:
         """Return whether `other` is this directory, or lies below it."""
         return self.host == other.host and PurePosixPath(other.path).is_relative_to(self.path)
 
-    def archive_script(self) -> str:
-        """Return the sh text that prints its archive, and then the warnings."""
-        return _ARCHIVE.format(directory=quote(self.path), xattrs=_XATTRS, trailer=_TRAILER)
+    def archive_script(self, *, listed: bool = False) -> str:
+        """Return the sh text that prints the list of its files if `listed`, its archive, and then the warnings."""
+        listing = f"cd {quote(self.path)} || exit 1\n{list_script('.')}" if listed else ""
+        return listing + _ARCHIVE.format(directory=quote(self.path), xattrs=_XATTRS, trailer=_TRAILER)
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`."""
@@ -189,13 +192,18 @@ class AppDirectory:
         containers = host.existing((running_containers(host) or {}).values())
         return host.existing(RealPath(path) for container in containers for path in container.writable_paths)
 
-    def archive(self, hosts: Hosts, warnings: list[str]) -> Iterator[bytes]:
-        """Yield its archive. Then add to `warnings` the files that tar padded, missed, or found changing."""
+    def archive(self, hosts: Hosts, warnings: list[str], *, listed: bool = False) -> Generator[bytes, None, None]:
+        """Yield its archive. Then add to `warnings` the files that tar padded, missed, or found changing.
+
+        `listed`: begin with the list of its files, for `archives.counted`.
+        """
         held = b""
-        for chunk in read_stream(hosts.session(self.host), self.archive_script(), f"read {self.path}"):
-            held += chunk
-            yield held[:-_TRAILER]
-            held = held[-_TRAILER:]
+        script = self.archive_script(listed=listed)
+        with closing(read_stream(hosts.session(self.host), script, f"read {self.path}")) as stream:
+            for chunk in stream:
+                held += chunk
+                yield held[:-_TRAILER]
+                held = held[-_TRAILER:]
         lines = held.rstrip(b"\0").decode(errors="replace").splitlines()
         warnings += [line.removeprefix("tar: ") for line in lines if line]
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from runbook._util.wording import first
 from runbook.errors import HostTimeout, HostUnreachable
-from runbook.operations.backup.archives import ARCHIVE_ERRORS, checked, is_log
+from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, is_log
 from runbook.operations.backup.data.directory import AppDirectory, objection_to
 from runbook.remote.hosts import Hosts
 from runbook.services.common.host_data import Storage, data_volumes
@@ -101,7 +101,7 @@ class DataSurvey:
 
         writer.add(
             directory.entry,
-            checked(directory.archive(self._hosts, warnings), str(directory), count),
+            counted(lambda: directory.archive(self._hosts, warnings, listed=True), str(directory), count),
             host=directory.host,
             path=directory.path,
             apps=sorted(self._owners[directory]),

@@ -9,11 +9,11 @@ import re
 from contextlib import closing
 from functools import partial
 
-from runbook.operations.backup.software.harvest import Harvest
+from runbook.operations.backup.software.harvest import COUNT, Harvest
 from runbook.operations.backup.software.inventory import UsedImage
 from runbook.operations.backup.software.parsing import parse_image, parse_zookeeper
 from runbook.remote.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import pipeline, quote
 from runbook.remote.ssh.streams import read_stream
 from runbook.services.zookeeper.install import MARKER
 from runbook.site import Site
@@ -24,12 +24,16 @@ _LISTED = r"""
 set -e; cd {home}
 files=$(find -L . \( {skipped} \) -prune -o -type f \( -path './bin/*' -o -name '*.jar' \) -print)
 listed() {{
-  printf '%s\n' "$files" | LC_ALL=C sort
+  printf '%s\n' "$files" | LC_ALL=C sort || return
   for file in ./conf/log4j.properties ./conf/logback.xml; do [ ! -f "$file" ] || echo "$file"; done
 }}
 """
-_DIGEST = "listed | xargs -d '\\n' sha256sum | sha256sum\n"
-_ARCHIVE = "listed | tar -czhf - --hard-dereference --transform='s,^[.],zookeeper,' -T -\n"
+# The shell's own list of the main files does not depend on `find`.
+_DIGEST = (
+    pipeline("listed", r"xargs -d '\n' sha256sum", "sha256sum")
+    + """\nfor file in ./bin/*.sh ./*.jar ./lib/*.jar; do [ ! -f "$file" ] || echo "$file"; done\n"""
+)
+_ARCHIVE = pipeline("listed", "tar -czhf - --hard-dereference --transform='s,^[.],zookeeper,' -T -") + "\n"
 
 _IMAGE = """\
 docker save {name} || exit
@@ -56,11 +60,13 @@ def zookeeper_scripts(site: Site) -> tuple[str, str]:
 def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> None:
     """Add the directory of ZooKeeper on a host. Raises RunbookError."""
     digest, archive = zookeeper_scripts(hosts.site.on(host))
-    identity = hosts.only(host).run_checked(digest)[host][:64]
-    if not harvest.reuse(zookeeper_file(version), identity):
+    checksum, _, paths = hosts.only(host).run_checked(digest)[host].partition("\n")
+    identity, listed = checksum[:64], paths.splitlines()
+    if not harvest.reuse(zookeeper_file(version), identity, counted=True):
+        parser = partial(parse_zookeeper, identity, listed=listed)
         stream = read_stream(hosts.session(host), archive, "ZooKeeper's directory")
         with closing(stream):
-            harvest.add(zookeeper_file(version), identity, stream, partial(parse_zookeeper, identity), host)
+            harvest.add(zookeeper_file(version), identity, stream, parser, host, **{COUNT: len(listed)})
 
 
 def image_script(image: UsedImage) -> str:

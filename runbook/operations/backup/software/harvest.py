@@ -17,6 +17,8 @@ from runbook.store import BackupWriter, Entry
 PART = "software"
 ASKED = 3
 """The number of hosts that are asked for one thing."""
+COUNT = "files"
+"""The fact of an entry that was made from a host's files: how many were listed before, all of which arrived."""
 
 
 def entry_name(file: str) -> str:
@@ -54,10 +56,12 @@ class Harvest:
                     if manifest.started >= times.get(key, manifest.started):
                         self._earlier[key], times[key] = entry, manifest.started
 
-    def reuse(self, file: str, identity: str) -> Entry | None:
-        """Add a file from an earlier backup, if one has it intact with this identity."""
+    def reuse(self, file: str, identity: str, *, counted: bool = False) -> Entry | None:
+        """Add a file that an earlier backup has intact, with this identity and, if `counted`, with a `COUNT`."""
         earlier = self._earlier.get((entry_name(file), identity))
-        return earlier and self.writer.reuse(entry_name(file), earlier.sha256, **earlier.facts)
+        if earlier is None or (counted and COUNT not in earlier.facts):
+            return None
+        return self.writer.reuse(entry_name(file), earlier.sha256, **earlier.facts)
 
     def add(
         self, file: str, identity: str, chunks: Iterable[bytes], parser: Parser, source: str, **facts: Any

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import tarfile
 import tempfile
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
@@ -23,12 +23,13 @@ from runbook.events import Note, emit_note
 from runbook.facts import HostFacts, Unknown
 from runbook.facts.files import FileDigest, PathStatus
 from runbook.facts.packages import ChangedFile, ChangedFiles, PackageHeader
-from runbook.operations.backup.software.harvest import ASKED, Harvest, files_in
+from runbook.operations.backup.archives import require_arrival
+from runbook.operations.backup.software.harvest import ASKED, COUNT, Harvest, files_in
 from runbook.operations.backup.software.inventory import PackageInUse
 from runbook.operations.backup.software.parsing import parse_package
 from runbook.operations.backup.software.rebuilding import Rebuild, build_of
 from runbook.remote.hosts import Hosts
-from runbook.remote.ssh.shell import heredoc, quote
+from runbook.remote.ssh.shell import heredoc, pipeline, quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.remote.ssh.streams import CHUNK, read_stream
 from runbook.steps.rpm_header import MAGIC, header_in
@@ -79,13 +80,7 @@ fi
 tar -chf - --hard-dereference -C "$found/builds" .
 """
 
-_FILES = r"""
-paths() {{
-  base64 -d {paths}
-}}
-paths | while IFS= read -r file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done |
-  tar -chPf - --hard-dereference --null -T -
-"""
+_EXISTING = r"""while IFS= read -r file; do [ ! -f "$file" ] || printf '%s\0' "$file"; done"""
 
 
 def originals_script(packages: Collection[PackageInUse]) -> str:
@@ -96,7 +91,8 @@ def originals_script(packages: Collection[PackageInUse]) -> str:
 
 def files_script(paths: Collection[str]) -> str:
     """Return the sh text that prints a tar archive of those of these files that exist."""
-    return _FILES.format(paths=heredoc(b"".join(os.fsencode(path) + b"\n" for path in paths)))
+    names = heredoc(b"".join(os.fsencode(path) + b"\n" for path in paths))
+    return pipeline(f"base64 -d {names}", _EXISTING, "tar -chPf - --hard-dereference --null -T -") + "\n"
 
 
 def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse, Sequence[str]]) -> None:
@@ -186,19 +182,35 @@ def _rebuild(harvest: Harvest, hosts: Hosts, host: str, package: PackageInUse, s
     if isinstance(state, Unknown):
         raise StepFailed(f"{place}: {state}", hint)
     header, identity = state.header, state.identity
-    if harvest.reuse(package.file, identity):
+    if harvest.reuse(package.file, identity, counted=True):
         return
     try:
         if build_of(MAGIC + header) != package.build:
             raise ValueError("the header in the database of rpm has another digest")
         rebuild = Rebuild(header)
+        # `rpm -V` cannot tell what the host has: it is silent on what was never installed, such as manuals.
+        present = hosts.reading(host).existing(map(PathStatus, rebuild.files))
+        listed = {file.path for file in present if file.kind == "file"}
         stream = read_stream(hosts.session(host), files_script(rebuild.files), f"files of {package.name}")
         directory = harvest.writer.store.blobs.temporary
         # The file has no name, so nothing unencrypted stays if this process is killed.
         with writing(directory), tempfile.TemporaryFile(dir=directory) as scratch:
-            chunks = rebuild.package(str(package), files_in(stream, host), scratch, OMITTED)
+            files = _count_files(files_in(stream, host), listed, place)
+            chunks = rebuild.package(str(package), files, scratch, OMITTED)
             whole = chain([next(chunks)], chunks)  # all files are read before the first chunk
-            facts = {"verify": list(map(str, state.changed)), "changed_settings": rebuild.changed_settings}
+            changes = list(map(str, state.changed))
+            facts = {"verify": changes, "changed_settings": rebuild.changed_settings, COUNT: len(listed)}
             harvest.add(package.file, identity, whole, parse_package, host, rebuilt=True, **facts)
     except (ValueError, tarfile.TarError) as error:
         raise StepFailed(f"{place}: {error}", hint) from error
+
+
+def _count_files(
+    files: Iterable[tuple[str, int, IO[bytes]]], listed: Collection[str], place: str
+) -> Iterator[tuple[str, int, IO[bytes]]]:
+    """Yield the files. At their end, raise StepFailed if one of the `listed` paths was not among them."""
+    missing = set(listed)
+    for path, size, content in files:
+        missing.discard(path)
+        yield path, size, content
+    require_arrival(place, missing)

@@ -15,14 +15,15 @@ import os
 import posixpath
 import tarfile
 import zlib
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import IO, cast
 
 from runbook._util.hashing import sha256
 from runbook.errors import StepFailed
-from runbook.steps.rpm_header import MAGIC, SIGNED_MD5, RpmHeader, headers_in
+from runbook.operations.backup.archives import require_arrival
+from runbook.steps.rpm_header import MAGIC, SIGNED_MD5, RpmHeader, header_in, headers_in
 
 _CHUNK = 1 << 20
 
@@ -60,11 +61,21 @@ def parse_package(file: IO[bytes]) -> Iterator[None]:
         raise ValueError("it does not have the digest in its signature")
 
 
-def parse_zookeeper(expected: str, file: IO[bytes]) -> Iterator[None]:
-    """Compare ZooKeeper's archive with `expected`, the SHA-256 of what `sha256sum` printed for the host's files."""
+def read_header(chunks: Iterator[bytes]) -> RpmHeader:
+    """Return the header at the beginning of an RPM file. Raises ValueError, and errors of `chunks`."""
+    return RpmHeader.parse(header_in(cast("IO[bytes]", _MeasuredFile(chunks))))
+
+
+def parse_zookeeper(expected: str, file: IO[bytes], listed: Collection[str] = ()) -> Iterator[None]:
+    """Compare ZooKeeper's archive with `expected`, the SHA-256 of what `sha256sum` printed for the host's files.
+
+    Raises StepFailed if it lacks one of the `listed` paths.
+    """
     with gzip.GzipFile(fileobj=file, mode="rb") as unpacked:
         archive = yield from _parse_tar(cast("IO[bytes]", unpacked))
-    lines = (f"{digest}  ./{name.partition('/')[2]}\n" for name, digest in archive.digests.items())
+    digests = {f"./{name.partition('/')[2]}": digest for name, digest in archive.digests.items()}
+    require_arrival("ZooKeeper's directory", set(listed) - digests.keys())
+    lines = (f"{digest}  {path}\n" for path, digest in digests.items())
     if sha256(os.fsencode("".join(lines))) != expected:
         raise ValueError("its files differ from those on the host")
 

@@ -41,9 +41,7 @@ class Rebuild:
 
     def __init__(self, header: bytes) -> None:
         self._header = RpmHeader.parse(header)
-        directories, names = self._header.strings(Tag.DIRNAMES), self._header.strings(Tag.BASENAMES)
-        indexes = self._header.numbers(Tag.DIRINDEXES)
-        self._paths = [os.fsdecode(directories[index] + name) for index, name in zip(indexes, names, strict=True)]
+        self._paths = paths_in(self._header)
         self._modes, self._flags = self._header.numbers(Tag.FILEMODES), self._header.numbers(Tag.FILEFLAGS)
         self._sizes, self._digests = self._header.numbers(Tag.FILESIZES), self._header.strings(Tag.FILEDIGESTS)
         self._times = self._header.numbers(Tag.FILEMTIMES)
@@ -160,6 +158,13 @@ class Rebuild:
         signature.set_numbers(_PAYLOAD_SIZE, [self._written])
         data = signature.serialize()
         return data + bytes(-len(data) % 8)
+
+
+def paths_in(header: RpmHeader) -> list[str]:
+    """Return the paths of a package, in the order of its header. Raises ValueError."""
+    directories, names = header.strings(Tag.DIRNAMES), header.strings(Tag.BASENAMES)
+    indexes = header.numbers(Tag.DIRINDEXES)
+    return [os.fsdecode(directories[index] + name) for index, name in zip(indexes, names, strict=True)]
 
 
 def edited_files(header: RpmHeader) -> list[str]:

@@ -69,6 +69,13 @@ def rewritten(backup: Backup, archive: bytes | None = None, **host: object) -> B
         return writer.finish()
 
 
+def test_a_host_whose_archive_lacks_a_file_is_not_saved(part: ConfigurationPart, fleet: Fleet, tmp_path: Path) -> None:
+    fleet["node1"].program("tar", f'exec {shutil.which("tar")} --exclude=quorum "$@"')
+    reason = saved(part, tmp_path / "store").manifest.health("configuration").lacks["host node1"]
+    assert "the copy lacks 1 file of the host" in reason
+    assert reason.endswith("/mesos-master/quorum")
+
+
 def test_contents_and_modes_come_back(part: ConfigurationPart, etc: Path, tmp_path: Path) -> None:
     backup = saved(part, tmp_path / "store")
     assert part.compare(backup) == ()

@@ -347,6 +347,33 @@ def test_archive_of_format_1_is_restored(part: DataPart, directory: Path, tmp_pa
     assert restored(part, backup).differences
 
 
+@pytest.mark.parametrize(
+    ("program", "text", "reason"),
+    [
+        ("tar", f'exec {TAR} --exclude=twin "$@"', "the copy lacks 1 file of the host: twin"),
+        ("find", f'[ "$1" = . ] || exec {shutil.which("find")} "$@"', "`find` did not list its files"),
+    ],
+    ids=["tar", "find"],
+)
+def test_directory_that_does_not_arrive_whole_is_lacking(
+    part: DataPart, directory: Path, server: SshServer, tmp_path: Path, program: str, text: str, reason: str
+) -> None:
+    server.program(program, text)
+    backup = saved(part, tmp_path / "store")
+    assert reason in backup.manifest.health("data").lacks[f"data node1:{directory}"]
+    assert backup.names("data/") == []
+
+
+def test_files_that_come_and_go_are_no_lack(part: DataPart, directory: Path, server: SshServer, tmp_path: Path) -> None:
+    """After the list is made, a file is deleted, and a log is rotated; the new log appears only after tar has ended."""
+    for name in ("log", "session", "caf\udce9", "café"):
+        (directory / name).write_text("text")
+    rotating = f'cd "{directory}"; rm session; mv log log.1; {TAR} "$@"; echo new > log'
+    server.program("tar", f'[ -e "{directory}/session" ] || exec {TAR} "$@"; {rotating}')
+    manifest = saved(part, tmp_path / "store").manifest
+    assert (manifest.complete, manifest.uncovered) == (True, ())
+
+
 @pytest.mark.long(part="variants")
 def test_files_that_tar_padded_or_lost_are_named(
     part: DataPart, directory: Path, server: SshServer, tmp_path: Path

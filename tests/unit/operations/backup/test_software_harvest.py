@@ -5,13 +5,16 @@ from __future__ import annotations
 import gzip
 import hashlib
 import io
+import random
+import shutil
 import tarfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import pyrage
 import pytest
-from click.testing import CliRunner
+from click.testing import CliRunner, Result
 
 from runbook.cli import main
 from runbook.errors import BackupError, HostUnreachable
@@ -22,7 +25,7 @@ from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software import inventory
 from runbook.operations.backup.software.archives import save_zookeeper, zookeeper_file
 from runbook.operations.backup.software.coverage import rebuildable
-from runbook.operations.backup.software.harvest import Harvest, entry_name
+from runbook.operations.backup.software.harvest import COUNT, Harvest, entry_name
 from runbook.operations.backup.software.inventory import HostSoftware, UsedImage
 from runbook.operations.backup.software.part import ClusterSoftware, SoftwarePart
 from runbook.operations.backup.software.rebuilding import REBUILT, Rebuild, build_of
@@ -176,6 +179,70 @@ def test_a_package_is_rebuilt_from_the_host_with_the_fewest_changes(hosts: Hosts
     (fleet["node2"].home / "verify").write_text("")
     backup, _ = back_up(hosts, tmp_path)
     assert backup.entry(backup.names("software/packages/")[0]).facts["source"] == "node2"
+
+
+PACKAGE = "software/packages/docker-engine-1.0-1.noarch.rpm"
+
+
+@pytest.mark.parametrize(
+    ("program", "text", "reason"),
+    [
+        ("base64", f'[ "$1" != -d ] || exit 3; exec {shutil.which("base64")} "$@"', "exit status 3"),
+        ("base64", f'[ "$1" != -d ] || exit 0; exec {shutil.which("base64")} "$@"', "the copy lacks 4 files"),
+        ("tar", f'exec {shutil.which("tar")} --exclude=settings "$@"', "the copy lacks 1 file"),
+    ],
+    ids=["fails", "silent", "omits"],
+)
+def test_a_package_whose_files_do_not_arrive_is_lacking(
+    program: str, text: str, reason: str, hosts: Hosts, fleet: Fleet, tmp_path: Path
+) -> None:
+    for server in fleet.servers.values():
+        server.program(program, text)
+    backup, _ = back_up(hosts, tmp_path)
+    assert reason in backup.manifest.health("software").lacks["package docker-engine"]
+    assert PACKAGE not in backup.names()
+
+
+def save_uncounted(whole: Backup, store: Path, recipients: Recipients, *, hollow: bool) -> Backup:
+    """Save the package of a backup as 0.6.0 did. It is `hollow` if /tmp was full."""
+    facts = {name: value for name, value in whole.entry(PACKAGE).facts.items() if name != COUNT}
+    content = whole.read(PACKAGE)
+    if hollow:
+        content = b"".join(Rebuild(header_in(io.BytesIO(content))).package("sample", [], io.BytesIO()))
+    with Store.create(store).writer("site", recipients) as writer:
+        writer.add(PACKAGE, [content], **facts)
+        writer.parts["software"] = whole.manifest.parts["software"]
+        return writer.finish()
+
+
+def verify(*arguments: object) -> Result:
+    return CliRunner().invoke(main, ["backup", "verify", *map(str, arguments)], catch_exceptions=False)
+
+
+@pytest.mark.parametrize("hollow", [False, True])
+def test_an_uncounted_package_is_judged_and_not_reused(hollow: bool, hosts: Hosts, tmp_path: Path) -> None:
+    whole, _ = back_up(hosts, tmp_path / "other")
+    old = save_uncounted(whole, tmp_path / "backups", Recipients(), hollow=hollow)
+    result = verify(tmp_path / "backups")
+    is_named = f"backup {old.id} has packages without their files: {PACKAGE}" in result.output
+    assert (result.exit_code, is_named) == (int(hollow), hollow)
+    assert back_up(hosts, tmp_path)[0].entry(PACKAGE) == whole.entry(PACKAGE)
+
+
+@pytest.mark.parametrize("hollow", [False, True])
+def test_an_encrypted_package_is_judged_with_a_key_or_by_the_next_backup(
+    hollow: bool, hosts: Hosts, tmp_path: Path
+) -> None:
+    (tmp_path / "installed/program").write_bytes(random.Random(0).randbytes(10_000))
+    key = pyrage.x25519.Identity.generate()
+    (tmp_path / "key").write_text(str(key))
+    whole, _ = back_up(hosts, tmp_path / "other")
+    save_uncounted(whole, tmp_path / "backups", Recipients.of([str(key.to_public())]), hollow=hollow)
+    assert "could not determine whether these packages have their files" in verify(tmp_path / "backups").output
+    assert verify(tmp_path / "backups", "--identity", tmp_path / "key").exit_code == int(hollow)
+    back_up(hosts, tmp_path)
+    result = verify(tmp_path / "backups")
+    assert (result.exit_code, "could not determine" in result.output) == (int(hollow), False)
 
 
 ITEMS = {"host node1", "host node2", "image shop:latest", "package docker-engine"}
