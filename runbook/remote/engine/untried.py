@@ -67,8 +67,10 @@ def _waiting_for(daemon: Restartable, run: HostRun, undo: UndoLog) -> list[Unpro
     in_use = state.read_by(*others)
     restart = state.restart_by(daemon.label)
     writes = state.read_by(restart.former if restart else DaemonReading("", tuple(daemon.activates)))
-    if restart is None or daemon.label not in undo.examined(run.host):  # no plan has shown the foreign ones
-        writes = [write for write in writes if not write.is_foreign_to(run.record)]
+    own = [write for write in writes if not write.is_foreign_to(run.record)]
+    # A run that has neither written for the daemon nor reached its step leaves the writes of other records alone.
+    if restart is None or not (own or daemon.label in undo.examined(run.host)):
+        writes = own
     return [write for write in writes if write not in in_use]
 
 
