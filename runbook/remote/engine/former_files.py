@@ -155,6 +155,7 @@ class FormerFile(FactStep):
     in_force_at: a former file that is newer than this moment stays away, because its daemon has never run with it.
     is_drift: the former file stays away for that reason, whatever its time.
     earlier: the changes of the path that are taken back after this one.
+    later: those that are taken back before it, the oldest first. A plan shows this step from where they end.
     confirmed: its last change with which a daemon has come back. That content is never drift.
     of_record: the record that made the change, if it is not the running one. Only then does the step show a diff.
     """
@@ -163,6 +164,7 @@ class FormerFile(FactStep):
     in_force_at: float = math.inf
     is_drift: bool = field(default=False, kw_only=True)
     earlier: tuple[KeptFile, ...] = field(default=(), kw_only=True)
+    later: tuple[KeptFile, ...] = field(default=(), kw_only=True)
     confirmed: KeptFile | None = field(default=None, kw_only=True)
     of_record: str = field(default="", kw_only=True)
 
@@ -191,6 +193,9 @@ class FormerFile(FactStep):
         if not before or before == after:  # the change did not begin, or left this file alone
             return None
         current, copy = signature(host, self.kept.path), host.value(PathStatus(self._part("copy")))
+        source = self.kept.path
+        if source in pending and (undone := next((file for file in self.later if _signed(host, file, "before")), None)):
+            current, source = _signed(host, undone, "before"), f"{undone.directory}/copy"
         if current == before:
             return None
         if _OTHER in (before, after):
@@ -208,14 +213,14 @@ class FormerFile(FactStep):
         if is_drift and before != proved:
             return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
         if self.of_record:
-            return Change(f"undo the write of record {self.of_record}", self._read_diff(host))
+            return Change(f"undo the write of record {self.of_record}", self._read_diff(host, source))
         if before == NO_FILE:
             return Change("remove the file, which this run created")
         return Change("put the former file back")
 
-    def _read_diff(self, host: HostFacts) -> str:
-        """Return the lines that change. The others stay hidden: only the file's own step knows its secrets."""
-        files = [host.value(FileText(path)) for path in (self.kept.path, self._part("copy"))]
+    def _read_diff(self, host: HostFacts, source: str) -> str:
+        """Return the lines that differ from `source`. Others stay hidden: only the file's step knows its secrets."""
+        files = [host.value(FileText(path)) for path in (source, self._part("copy"))]
         if any(file is not None and file.content is None for file in files):  # too large for a fact
             return ""
         current, former = (file.content if file else None for file in files)
