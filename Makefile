@@ -12,6 +12,7 @@ MODE ?= apply
 NODES ?= 3
 MINUTES ?= 10
 SCENARIOS ?= 3000
+HISTORIES ?= 300
 AREA ?= all
 SAMPLE ?= $(if $(filter arithmetic,$(AREA)),0,100)
 JOBS ?= $(shell getconf _NPROCESSORS_ONLN)
@@ -199,8 +200,9 @@ sweep: new-nodes environment ## kill rollouts at many moments, and resume them; 
 soak: soak-simulation soak-lab soak-bank ## search for violations of the three promises: the three targets below, with one SEED (45 minutes)
 
 .PHONY: soak-simulation
-soak-simulation: environment ## run SCENARIOS scenarios of the simulation, and check that it finds old defects
+soak-simulation: environment ## run SCENARIOS scenarios and HISTORIES histories of the simulation, and check that it finds old defects
 	$(CLEAN) $(BIN)/python -m tests.simulation --scenarios $(SCENARIOS) --seed $(SEED) --jobs $(JOBS)
+	$(CLEAN) $(BIN)/python -m tests.simulation --subject history --scenarios $(HISTORIES) --seed $(SEED) --jobs $(JOBS)
 	$(CLEAN) $(BIN)/python -m tests.simulation --defects --scenarios 2000 --seed 1 --jobs $(JOBS)
 
 .PHONY: soak-lab

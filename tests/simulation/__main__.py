@@ -79,7 +79,9 @@ def _hunt(seed: int, limit: int, jobs: int) -> bool:
 @click.option("--scenarios", default=2000, show_default=True, envvar="SCENARIOS", help="How many scenarios to play.")
 @click.option("--seed", default=1, show_default=True, envvar="SEED", help="The same seed gives the same scenarios.")
 @click.option("--first", default=1, show_default=True, help="The number of the first scenario.")
-@click.option("--subject", type=click.Choice(sorted(set(drawing.SUBJECTS))), help="Only scenarios about this.")
+@click.option(
+    "--subject", type=click.Choice(sorted({*drawing.SUBJECTS, search.HISTORY})), help="Only scenarios about this."
+)
 @click.option("--jobs", default=1, show_default=True, help="How many processes search.")
 @click.option("--defects", is_flag=True, help="Put known defects back, one at a time, and search for each.")
 def main(scenarios: int, seed: int, first: int, subject: str | None, jobs: int, defects: bool) -> None:

@@ -13,7 +13,7 @@ from runbook.operations.backup.undo import Undo
 from runbook.operations.drain.plan import DrainPlan
 from runbook.operations.drain.surplus import OriginalSizes, Surplus
 from runbook.remote.checks import CheckOutcome
-from runbook.remote.engine import waves
+from runbook.remote.engine import restarts, waves
 from runbook.remote.engine.run import HostRun
 from runbook.remote.gates.limit import HostLimit
 from runbook.remote.hosts import Hosts
@@ -127,6 +127,10 @@ def _no_limit(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(HostLimit, "objection", lambda limit, change: "")
 
 
+def _no_planned_rollback(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(restarts.CallRestarts, "plan_rollbacks", lambda call: [])
+
+
 def _runs(answers: bool) -> Presence:
     return Presence.PRESENT if answers else Presence.ABSENT
 
@@ -154,6 +158,7 @@ DEFECTS = {
     "a value that stops a daemon stays": Defect(bad_values.nothing_is_taken_back, "bad", "rollback", 1),
     "other hosts keep that value": Defect(bad_values.other_hosts_keep_the_value, "bad", "rollback", 2),
     "a kill loses the way back": Defect(bad_values.a_kill_loses_the_way_back, "bad", "rollback", 2),
+    "a plan hides the rollback of an earlier run": Defect(_no_planned_rollback, search.HISTORY, "planned", 1),
     "a restore saves nothing first": Defect(_nothing_saved_first, "backup", "restore", 1),
     "a backup with a failed part is called complete": Defect(_failure_forgotten, "backup", "backup", 1),
     "the empty schedule of a restarted master is saved": Defect(_any_master_answers, "backup", "backup", 60),

@@ -21,13 +21,14 @@ from runbook.facts.fact import AnyFact
 from runbook.facts.files import HostFile
 from runbook.facts.images import ImageDetails, InspectedImage
 from runbook.facts.logs import JournalLines, LogLines, MatchingLines
-from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HostCapacity, ProgramPath
+from runbook.facts.system import BOOT_ID, OWN_CGROUPS, Capacity, ClockReading, HelpText, HostCapacity, ProgramPath
 from runbook.services.common.daemon.start_script import Shell
 from tests.support.models.host import ModelHost
 
 from .invariants import check_overrides
 from .model import FIRST_MESOS, LOG, MASTER, PACKAGE, SLAVE, SNAPSHOTS, ZOO_CFG, ZOOKEEPER, Cluster, Host, Process, Task
 from .network import EPOCH, NotModelled
+from .settings import SETTINGS
 
 _WORK_DIR = "/var/lib/mesos"
 _PID_FILE = "/var/lib/zookeeper/zookeeper_server.pid"
@@ -52,7 +53,7 @@ class Shown(ModelHost):
 
     def answer(self, fact: AnyFact) -> Any:
         if fact not in self._answers:
-            check_overrides(self.name, repr(fact))
+            _check_fact(self.name, fact)
             try:
                 self._answers[fact] = super().answer(fact)
             except NotImplementedError as error:
@@ -71,6 +72,8 @@ class Shown(ModelHost):
                 return Bytes(bytes(16) + b"MySQL 5.7.13")
             case ProgramPath(name):
                 return f"/usr/bin/{name}"
+            case HelpText():
+                return "".join(f"  --{name}=VALUE\n" for name in SETTINGS)
             case Capacity():
                 return HostCapacity(4, 33554432 * 1024)
             case Disk():
@@ -81,6 +84,11 @@ class Shown(ModelHost):
             case JournalLines():
                 return LogLines(tuple(self.refusal))
         return super()._value(fact)
+
+
+@functools.lru_cache(5000)
+def _check_fact(host: str, fact: AnyFact) -> None:
+    check_overrides(host, repr(fact))
 
 
 @functools.cache

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from .model import IP, IP_COMMAND, MASTER, SLAVE, ZOO_CFG, ZOOKEEPER, Cluster, Refused
 from .parameters import Parameters, sparse_repr
+from .settings import SETTINGS
 
 FORWARDING = "forwarding"
 """The key in `Host.silent` for the tunnels of the host's SSH server."""
@@ -44,7 +45,7 @@ class Setup:
 
     `subject`: the chapters that it rolls out (`123`), or `drain`, `members` or `backup`. `bare`: nothing is rolled out
     yet. `web`: the instances of a stateless app. `files`: whether an app runs that writes to its host but is not tied
-    to it. `bad_values`: the operator sets values with which a daemon does not work.
+    to it. `bad_values`: the operator sets values with which a daemon does not work. `is_history`: see `histories.py`.
     """
 
     subject: str
@@ -54,6 +55,7 @@ class Setup:
     files: bool = False
     packs: bool = False
     bad_values: bool = False
+    is_history: bool = False
 
     __repr__ = sparse_repr
 
@@ -66,6 +68,19 @@ class Edit:
     value: object
 
 
+@dataclass(frozen=True)
+class HandEdit:
+    """An administrator gives one of the `SETTINGS` on a host the value with this `number`, and restarts nothing."""
+
+    host: str
+    setting: str
+    number: int
+
+    def happen(self, cluster: Cluster) -> None:
+        host, setting = cluster.hosts[self.host], SETTINGS[self.setting]
+        cluster.write(host, setting.path, setting.edit(host.files, self.number))
+
+
 @dataclass(frozen=True, repr=False)
 class Incident:
     """Something that the operator did not do.
@@ -74,6 +89,7 @@ class Incident:
     | --- | --- |
     | `kill` | the daemon on the host ends |
     | `revive` | an administrator starts it, if its files are valid |
+    | `restart`, `reboot` | an administrator restarts it, or the host; a daemon with invalid files stays down |
     | `timeout`, `cut` | it works, but does not answer the operator's machine |
     | `strand` | the daemon of this kind that started last times out, and another one that does not lead ends |
     | `spoil` | after its next start it runs, but does not take part |
@@ -93,6 +109,7 @@ class Incident:
     | `tune` | another operator changes a setting that the runbook writes for the daemon on the host |
     | `discover` | the master on the host turns out to have `--ip_discovery_command` in place of `--ip` |
     | `stop`, `wipe`, `start` | Marathon is stopped; is stopped and loses its znodes; is started |
+    | `reconnect` | everything answers the operator's machine again |
     | `repair` | the faults end, but what was killed stays down |
     """
 
@@ -111,6 +128,16 @@ class Incident:
             case "revive":
                 with suppress(Refused):
                     cluster.start(host, self.daemon)
+            case "restart":
+                cluster.stop(host, self.daemon)
+                Incident("revive", self.host, self.daemon).happen(cluster)
+            case "reboot":
+                cluster.tasks = {key: task for key, task in cluster.tasks.items() if task.host != host.name}
+                for daemon in sorted({ZOOKEEPER, *host.enabled}):
+                    Incident("restart", self.host, daemon).happen(cluster)
+            case "reconnect":
+                for host in cluster.hosts.values():
+                    host.silent, host.firewalled = {}, False
             case "timeout" | "cut":
                 host.silent[self.daemon] = self.kind
             case "strand":
@@ -204,8 +231,9 @@ class Cut:
 class Command:
     """A run of `runbook rollout`, or of the `operation`.
 
-    `again`: `resume` or `retry` continue from the record of the last apply. `first`, `last`, `hosts` and `max_errors`
-    are the options. `slaves` and `lost` are parameters of operations; a drain that `reboots` has a command.
+    `again`: `resume` or `retry` continue from the record of the last apply. `first`, `last`, `hosts`, `max_errors`
+    and `no_rollback` are the options. `slaves` and `lost` are parameters of operations; a drain that `reboots` has a
+    command.
 
     `approval`: `--yes`; `--approve GATE`; `--plan`, for the last plan; the answers of a person at one gate after the
     other, such as `yn`, after which all are `y`; empty if no one answers.
@@ -227,6 +255,7 @@ class Command:
     last: str = ""
     hosts: str = ""
     max_errors: str = ""
+    no_rollback: bool = False
     slaves: str = ""
     reboots: bool = False
     lost: str = ""
@@ -253,4 +282,4 @@ class Command:
         return self.approval[:1] in ("y", "n")
 
 
-Move = Edit | Incident | Command
+Move = Edit | HandEdit | Incident | Command

@@ -8,6 +8,7 @@ from dataclasses import dataclass, fields
 
 from .model import FIRST_MESOS, MASTER, RESOURCES, SLAVE, TASK_CPUS, ZOO_CFG, ZOOKEEPER, Cluster, address_of
 from .overrides import DECOY, DECOY_PORTS, init_limit_of, overrides_of
+from .settings import select_settings
 
 NODES = tuple(f"node{number}" for number in range(1, 7))
 MYSQL = "/mysql"
@@ -33,7 +34,8 @@ class Parameters:
     A change of `sync_limit`, `cluster` or `timeout` restarts the members, masters or slaves; one of `cpus` resets the
     slaves. `mysql` is the number of the host with the database; empty if there is none. `two_persons` is a gate
     that needs two approvers. With `store` (`NAME:DIRECTORY`) there are two own apps: that one on node1, and /shop on
-    node2, whose command is `release`. `connections` is a line in the `settings` of ZooKeeper, unless it is 0.
+    node2, whose command is `release`. `connections` is a line in the `settings` of ZooKeeper, unless it is 0;
+    `offer_timeout` and `gc_delay` are lines in the `flags` of the masters and the slaves, in minutes.
     """
 
     zookeepers: str = "123"
@@ -54,6 +56,8 @@ class Parameters:
     two_persons: str = ""
     zk_path: str = "/mesos"
     connections: int = 0
+    offer_timeout: int = 0
+    gc_delay: int = 0
     reverts: bool = False
 
     __repr__ = sparse_repr
@@ -94,6 +98,8 @@ class Parameters:
             )
         znode = "" if self.zk_path == "/mesos" else f"zk_path: {self.zk_path}, "
         settings = f"settings: {{maxClientCnxns: {self.connections}}}, " if self.connections else ""
+        master_flags = f"flags: {{offer_timeout: {self.offer_timeout}mins}}, " if self.offer_timeout else ""
+        slave_flags = f"flags: {{gc_delay: {self.gc_delay}mins}}, " if self.gc_delay else ""
         lines += [
             f"revert_removed_settings: {json.dumps(self.reverts)}",
             f"zookeeper: {{{settings}sync_limit: {self.sync_limit}, conf_dir: {DECOY}/conf, data_dir: {DECOY}/data, "
@@ -101,8 +107,9 @@ class Parameters:
             "open_ports: 1-65535",
             f"marathon: {{http_port: {DECOY_PORTS['marathon']}}}",
             f"mesos: {{version: {self.mesos}, cluster: {self.cluster}, {znode}"
-            f"master: {{port: {DECOY_PORTS['master']}, work_dir: {DECOY}/master, log_dir: {DECOY}/mesos-logs}}, "
-            f"slave: {{port: {DECOY_PORTS['slave']}, work_dir: {DECOY}/slave, "
+            f"master: {{{master_flags}port: {DECOY_PORTS['master']}, "
+            f"work_dir: {DECOY}/master, log_dir: {DECOY}/mesos-logs}}, "
+            f"slave: {{{slave_flags}port: {DECOY_PORTS['slave']}, work_dir: {DECOY}/slave, "
             f"cpus: {self.cpus}, mem: 16000, executor_registration_timeout: {self.timeout}, "
             f"containerizers: '{'docker,mesos' if self.mysql else 'mesos'}'}}}}",
         ]
@@ -119,6 +126,14 @@ class Parameters:
                 f"images: {{mysql: {{tag: 'mysql:5.7', file: mysql.tar, sha256: '{'0' * 64}'}}}}",
             ]
         return "\n".join([*lines, ""])
+
+    def _find_other_lines(self, cluster: Cluster, daemon: str) -> Iterator[str]:
+        """Yield each process that does not run with a line of `settings` or `flags`."""
+        for setting in select_settings(daemon):
+            if setting.is_line and (number := getattr(self, setting.field)):
+                for name, process in cluster.running(daemon).items():
+                    if (value := setting.read(process.files)) != setting.form.format(number):
+                        yield f"{daemon} on {name} runs with {setting.name}={value}"
 
     def differences(self, cluster: Cluster, chapters: Collection[str]) -> Iterator[str]:
         """Yield each way in which the processes of the model are not what these chapters must make them."""
@@ -151,6 +166,9 @@ class Parameters:
                     yield f"the slave on {name} offers other resources"
                 elif slaves[name].files["/etc/mesos-slave/executor_registration_timeout"] != f"{self.timeout}\n":
                     yield f"the slave on {name} runs with another time-out"
+        for chapter, daemon in (("1", ZOOKEEPER), ("2", MASTER), ("3", SLAVE)):
+            if chapter in chapters:
+                yield from self._find_other_lines(cluster, daemon)
         for chapter, daemon in (("2", MASTER), ("3", SLAVE)):
             for name, process in cluster.running(daemon).items() if chapter in chapters else ():
                 if process.mesos != self.mesos:

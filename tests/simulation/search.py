@@ -8,10 +8,15 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import MISSING, dataclass, fields, replace
 
-from . import drawing
+from . import drawing, histories
 from .invariants import Violation
 from .moves import Command, Move, Setup
 from .simulation import Simulation
+
+HISTORY = "history"
+"""The subject of `histories.py`, which is played only if it is asked for."""
+_NEEDED = ("operation", "slaves", "lost", "again", "is_history")
+"""The fields that shrinking leaves as they are."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +39,7 @@ class Counterexample:
 
 def replay(setup: Setup, *moves: Move) -> None:
     """Play a scenario to its end. Raises Violation."""
-    simulation = Simulation(setup, Counter())
+    simulation = (histories.History if setup.is_history else Simulation)(setup, Counter())
     for move in moves:
         simulation.play(move)
     simulation.finish()
@@ -44,6 +49,8 @@ def scenario(
     seed: int, number: int, counts: Counter[str], subjects: Sequence[str] = drawing.SUBJECTS
 ) -> Counterexample | None:
     """Draw and play scenario `number` of a seed. It depends on no other scenario."""
+    if HISTORY in subjects:
+        return history(seed, number, counts)
     counts["scenarios"] += 1
     choose = random.Random(f"{seed}/{number}").choice
     simulation = Simulation(drawing.setup(choose, subjects), counts)
@@ -57,15 +64,32 @@ def scenario(
     return None
 
 
+def history(seed: int, number: int, counts: Counter[str]) -> Counterexample | None:
+    """Draw and play history `number` of a seed. It depends on no other history."""
+    counts["scenarios"] += 1
+    generator = random.Random(f"{seed}/{number}")
+    simulation = histories.History(histories.draw_setup(generator), counts)
+    try:
+        for move in histories.draw_moves(generator, simulation):
+            simulation.play(move)
+    except Violation as violation:
+        return Counterexample(simulation.setup, tuple(simulation.moves), violation)
+    return None
+
+
 def shrunk(example: Counterexample) -> Counterexample:
     """Return the example without the moves and options that the violation of its invariant does not need."""
-    for setup, *moves in _simpler((example.setup, *example.moves)):
+    position, has_shrunk = 0, False
+    while position < len(candidates := list(_simpler((example.setup, *example.moves)))):
+        setup, *moves = candidates[position]
         try:
             replay(setup, *moves)
         except Violation as violation:
             if violation.invariant == example.violation.invariant:
-                return shrunk(Counterexample(setup, tuple(moves), violation))
-    return example
+                example, has_shrunk = Counterexample(setup, tuple(moves), violation), True
+                continue
+        position += 1
+    return shrunk(example) if has_shrunk else example
 
 
 def _simpler(parts: tuple[Setup | Move, ...]) -> Iterator[tuple[Setup | Move, ...]]:
@@ -73,6 +97,6 @@ def _simpler(parts: tuple[Setup | Move, ...]) -> Iterator[tuple[Setup | Move, ..
         yield parts[:position] + parts[position + 1 :]
     for position, part in enumerate(parts):
         for item in fields(part) if isinstance(part, Setup | Command) else ():
-            optional = item.default is not MISSING and item.name not in ("operation", "slaves", "lost", "again")
+            optional = item.default is not MISSING and item.name not in _NEEDED
             if optional and getattr(part, item.name) != item.default:
                 yield (*parts[:position], replace(part, **{item.name: item.default}), *parts[position + 1 :])

@@ -26,7 +26,7 @@ from .commands import Record, Run
 from .contents import TREE, Shelf
 from .invariants import check_data, require
 from .model import MASTER, NEVER_STARTS, SLAVE, TASK_CPUS, ZOOKEEPER, Cluster, Refused
-from .moves import Command, Edit, Incident, Move, Setup
+from .moves import Command, Edit, HandEdit, Incident, Move, Setup
 from .parameters import MYSQL, NODES, Parameters, nodes
 
 Patching = Callable[[pytest.MonkeyPatch], None]
@@ -116,6 +116,9 @@ class Simulation:
         match move:
             case Edit():
                 self.parameters = replace(self.parameters, **{move.name: move.value})
+                self._note(None)
+            case HandEdit():
+                move.happen(self.cluster)
                 self._note(None)
             case Incident():
                 move.happen(self.cluster)

@@ -1,0 +1,91 @@
+"""A few drawn histories, and those that have revealed a defect."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+
+from . import search
+from .histories import APPLIES, RUNS, History
+from .model import EXITS, SLAVE, ZOOKEEPER
+from .moves import Command, Edit, HandEdit, Incident, Move, Setup
+from .parameters import Parameters
+from .settings import SETTINGS
+from .simulation import simulated
+
+PLAN = Command(mode="plan", approval="")
+
+
+@pytest.fixture(autouse=True)
+def on_the_model() -> Iterator[None]:
+    with simulated():
+        yield
+
+
+def _play(subject: str, *moves: Move) -> History:
+    history = History(Setup(subject, Parameters(), is_history=True), Counter())
+    for move in moves:
+        history.play(move)
+    return history
+
+
+def _read_files(history: History, setting: str) -> list[str | None]:
+    return [SETTINGS[setting].read(history.cluster.hosts[name].files) for name in history.parameters.hosts]
+
+
+@pytest.mark.parametrize("number", [10, 14, 43, 91])
+def test_history_that_release_0_6_0_fails_keeps_the_invariants(number: int) -> None:
+    counts: Counter[str] = Counter()
+    example = search.history(1, number, counts)
+    assert example is None, str(example)
+    assert counts["commands"] >= RUNS
+    assert sum(counts[f"applies {outcome}"] for outcome in ("killed", "succeeded", "failed")) >= APPLIES
+
+
+def test_a_deleted_flag_returns_to_what_each_slave_had() -> None:
+    history = _play(
+        "3",
+        Edit("reverts", True),
+        HandEdit("node2", "gc_delay", 9),
+        Incident("restart", "node2", SLAVE),
+        Edit("gc_delay", 7),
+        Command(),
+    )
+    assert _read_files(history, "gc_delay") == ["7mins"] * 3
+    history.play(Edit("gc_delay", 0))
+    assert history.run(Command())
+    assert _read_files(history, "gc_delay") == [None, "9mins", None]
+
+
+def test_a_refused_apply_also_takes_back_the_write_of_a_killed_one_below_its_own() -> None:
+    history = _play(
+        "1",
+        Edit("sync_limit", 6),
+        Command(crash_after=2),
+        Edit("sync_limit", int(EXITS)),
+        PLAN,
+        HandEdit("node3", "syncLimit", 9),
+        Command(approval="--plan"),
+    )
+    assert "unplanned-change" in str(history.runs[-1].error)
+    assert _read_files(history, "syncLimit") == ["5", "5", "9"]
+
+
+def test_a_plan_shows_the_rollback_of_each_write_to_one_file() -> None:
+    history = _play(
+        "1",
+        Edit("sync_limit", 6),
+        Command(crash_after=1),
+        Edit("sync_limit", 7),
+        Command(crash_after=1),
+        Incident("kill", "node1", ZOOKEEPER),
+        PLAN,
+    )
+    steps = [entry for entry in history.runs[-1].record.entries if entry["event"] == "step"]
+    diffs = [entry["diff"] for entry in steps if entry["step"].startswith("rollback of /")]
+    assert [diff.splitlines()[-2:] for diff in diffs] == [
+        ["-syncLimit=7", "+syncLimit=6"],
+        ["-syncLimit=6", "+syncLimit=5"],
+    ]
