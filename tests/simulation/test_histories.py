@@ -89,3 +89,30 @@ def test_a_plan_shows_the_rollback_of_each_write_to_one_file() -> None:
         ["-syncLimit=7", "+syncLimit=6"],
         ["-syncLimit=6", "+syncLimit=5"],
     ]
+
+
+def test_a_resumed_apply_keeps_its_write_with_which_someone_has_started_the_daemon() -> None:
+    history = _play(
+        "1",
+        Incident("kill", "node1", ZOOKEEPER),
+        Edit("sync_limit", 6),
+        Command(crash_after=1),
+        Incident("revive", "node1", ZOOKEEPER),
+        Edit("sync_limit", int(EXITS)),
+        Command(again="resume"),
+    )
+    assert "rolled back" in str(history.runs[-1].error)
+    assert _read_files(history, "syncLimit") == ["6", "5", "5"]
+
+
+def test_a_resumed_apply_takes_back_its_write_for_a_process_of_unknown_health() -> None:
+    history = _play(
+        "1",
+        Edit("sync_limit", 6),
+        Command(crash_after=4),
+        Incident("timeout", "node1", ZOOKEEPER),
+        Edit("sync_limit", int(EXITS)),
+        Command(again="resume"),
+    )
+    assert history.runs[-1].error is not None
+    assert _read_files(history, "syncLimit") == ["6", "5", "5"]

@@ -79,8 +79,9 @@ def _of_daemon(
 ) -> Iterator[Note]:
     facts = run.read_for(daemon)
     now, restart = daemon.read_daemon(facts), undo[run.host].restart_by(daemon.label)
-    if not now.instance or (restart and restart.has_begun and not restart.is_foreign_to(run.record)):
-        return  # a first installation, or a restart that only its health can judge
+    is_restarting = restart and restart.has_begun and not restart.is_foreign_to(run.record)
+    if not now.instance or (restart and is_restarting and restart.former.instance == now.instance):
+        return  # a first installation, or a restart that may still happen
     loaded = read_loaded(undo[run.host], daemon.label, now, facts)
     writes = [write for write in writes if write not in loaded]
     steps = way_back(undo[run.host], writes, partial(_oldest, daemon, now, facts), run.record)
