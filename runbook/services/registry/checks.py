@@ -557,7 +557,8 @@ umask 077
 DOCKER_CONFIG=$(mktemp -d /run/runbook.XXXXXX) || exit 1
 trap 'rm -rf "$DOCKER_CONFIG"' EXIT
 trap 'exit 1' HUP INT TERM
-base64 -d > "$DOCKER_CONFIG/config.json" {config}
+{{ base64 -d > "$DOCKER_CONFIG/config.json" {config}
+}} || exit 1
 export DOCKER_CONFIG
 merged() {{ exec "$@" 2>&1; }}
 try() {{

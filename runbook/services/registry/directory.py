@@ -18,7 +18,7 @@ from runbook.events import emit_progress
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
 from runbook.remote.ssh.session import SshSession
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import pipeline, quote
 from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.services.registry.client import Registry
 from runbook.services.registry.location import LAYOUT, RegistrySettings
@@ -29,17 +29,18 @@ _BATCH = 100  # blobs that one script hashes
 _TAG = re.compile(r"(.+)/_manifests/tags/(\w[\w.-]*)", re.ASCII)
 
 # With -L, only a dangling link has the type l.
+_FIND_TAGS = """\
+find -L repositories -name _uploads -prune -o -type l -printf 'error=%p: dangling link\\n' \\
+  -o -path '*/_manifests/tags/*' -prune -type d -printf 'tag=%P\\n' \\
+  -o -name _layers -prune -printf 'repository=%P\\n' -o -name _manifests -printf 'repository=%P\\n' \\
+  -o -path '*/_manifests/revisions' -prune 2>&1 >&3 || [ $? = 1 ]"""
+_FIND_LINKS = "grep -Rsax -E --include=link 'sha[0-9]+:[0-9a-f]{64,}' repositories || [ $? -le 2 ]"
 _LIST = """\
 [ -d {root} ] || exit 0
 cd {root} || exit 1
 if [ -e repositories ] || [ -L repositories ]; then
-  {{
-    find -L repositories -name _uploads -prune -o -type l -printf 'error=%p: dangling link\\n' \\
-      -o -path '*/_manifests/tags/*' -prune -type d -printf 'tag=%P\\n' \\
-      -o -name _layers -prune -printf 'repository=%P\\n' -o -name _manifests -printf 'repository=%P\\n' \\
-      -o -path '*/_manifests/revisions' -prune 2>&1 >&3 | sort | sed 's/^/error=/'
-  }} 3>&1
-  grep -Rsax -E --include=link 'sha[0-9]+:[0-9a-f]{{64,}}' repositories | sed 's|^repositories/|link=|'
+  {{ {tags}; }} 3>&1 || exit
+  {links} || exit
 fi
 find -L blobs -type f -name data -printf 'blob=%s %i,%C@ %P\\n' 2>/dev/null || :
 """
@@ -166,7 +167,9 @@ class StorageDirectory:
 
     def list_script(self) -> str:
         """Return the sh text that lists repositories, tags, links and blobs."""
-        return _LIST.format(root=self._root)
+        tags = pipeline(_FIND_TAGS, "sort", "sed 's/^/error=/'")
+        links = pipeline(_FIND_LINKS, "sed 's|^repositories/|link=|'")
+        return _LIST.format(root=self._root, tags=tags, links=links)
 
     def hash_script(self, digests: Iterable[str]) -> str:
         """Return the sh text that prints the SHA-256 of each of these blobs that can be read."""

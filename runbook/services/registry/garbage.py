@@ -37,7 +37,7 @@ from runbook.remote.hosts import Hosts, Output
 from runbook.remote.modes import Mode
 from runbook.remote.probes import values
 from runbook.remote.ssh.heartbeat import BEATING
-from runbook.remote.ssh.shell import MAIN, facts, quote
+from runbook.remote.ssh.shell import MAIN, facts, pipeline, quote
 from runbook.rollout import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage
@@ -199,6 +199,8 @@ def read_dry_run(host: str, output: Output, name: str, untagged: bool) -> Garbag
             refused=f"registry {version} cannot remove manifests without a tag (added in 2.7)",
             hint="omit `untagged`, or run an image from 2.7 on",
         )
+    if output.status:
+        raise DryRunFailed(f"{host}: could not list the garbage: {mask(output.failure())}", "check the host, and rerun")
     printed = output.stdout.partition("\nprinted\n")[2]
     if present.get("status") != "0":
         message = "\n".join(mask(printed + output.stderr).strip().splitlines()[-8:])
@@ -244,6 +246,8 @@ def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> 
         name=quote(site.registry.container),
         find_config=_find_config(site.registry.container),
         damaged=storage.damaged_script(directory) if directory else ":\n",
+        eligible=_ELIGIBLE,
+        links=_LINKS,
         option=_UNTAGGED * untagged,
         required="untagged" if untagged else "collect",
         directory=quote(directory or ""),
@@ -286,6 +290,15 @@ case $help in (*--delete-untagged*) can="$can untagged";; esac
 echo "can=$can"
 case $can in (*{required}*) ;; (*) exit 0;; esac
 """
+_ELIGIBLE = pipeline(
+    r'''printf '%s\n' "$out"''', r"sed -n 's/^blob eligible for deletion: sha256:\([0-9a-f]*\)$/\1/p'", "sort -u"
+)
+_LINKS = pipeline(
+    "[ ! -e repositories ] || find repositories -name _uploads -prune -o -name link -path '*/sha256/*' -print",
+    'grep -F "$digests" || [ $? = 1 ]',
+    r"sed -n 's,^repositories/\(.*\)/_[a-z]*/.*sha256/\([0-9a-f]*\)/link$,link=sha256:\2 \1,p'",
+    "sort -u",
+)
 _DRY_RUN = """\
 {find_config}\
 out=$(while_printing {patience} docker exec "$name" registry garbage-collect --dry-run {option} "$config")
@@ -293,13 +306,12 @@ status=$?
 echo "status=$status"
 if [ $status -ne 0 ]; then
 {damaged}fi
-digests=$(printf '%s\\n' "$out" | sed -n 's/^blob eligible for deletion: sha256:\\([0-9a-f]*\\)$/\\1/p' | sort -u)
+digests=$({eligible}) || exit
 [ -d {directory} ] && cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
   for hex in $digests; do
     bytes=$(stat -c %s "blobs/sha256/${{hex%"${{hex#??}}"}}/$hex/data" 2>/dev/null) && echo "size=sha256:$hex $bytes"
   done
-  find repositories -name link -path '*/sha256/*' 2>/dev/null | grep -F "$digests" |
-    sed -n 's,^repositories/\\(.*\\)/_[a-z]*/.*sha256/\\([0-9a-f]*\\)/link$,link=sha256:\\2 \\1,p' | sort -u
+  {links} || exit
 }}
 printf 'printed\\n%s\\n' "$out"
 """

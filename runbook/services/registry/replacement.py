@@ -16,7 +16,7 @@ from runbook.facts.containers import InspectedContainer, RunningContainers
 from runbook.facts.docker import DockerInfo
 from runbook.facts.files import PathStatus, RealPath
 from runbook.remote.engine.change import Change
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import pipeline, quote
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables
@@ -44,6 +44,8 @@ _OFFICIAL = {"storage": {"cache", "delete", "filesystem", "maintenance", "tag"},
 _FILE_SETTINGS = (("auth", "htpasswd", "path"), ("auth", "token", "rootcertbundle"))
 """The settings whose files decide who may log in."""
 
+_COUNT_UNCOPIED = """awk '$0 == "original" { compare = 1; next } !compare { copy[$0]; next }
+  !($0 in copy) { n++ } END { print n + 0 }'"""
 # A copy has every blob in its size, and every link with its content.
 _UNCOPIED = rf"""
 stored() {{
@@ -52,9 +54,7 @@ stored() {{
     {{ grep -Ra --include=link '' . || [ $? = 1 ]; }})
 }}
 uncopied() {{
-  {{ stored "$2"; echo original; stored "$1" || echo unreadable; }} 2>/dev/null |
-    awk '$0 == "original" {{ compare = 1; next }} !compare {{ copy[$0]; next }}
-      !($0 in copy) {{ n++ }} END {{ print n + 0 }}'
+  {pipeline('stored "$2"; echo original; stored "$1"', _COUNT_UNCOPIED)} 2>/dev/null
 }}
 """
 
@@ -74,7 +74,7 @@ def _is_copied(host: HostFacts, directory: str, copy: str) -> bool:
 def compare_script(directory: str, copy: str) -> str:
     """Return the sh text that undoes a replacement if images were pushed between its plan and the stop."""
     return (
-        f'{_UNCOPIED}[ "$(uncopied {quote(directory)} {quote(copy)})" = 0 ] ||\n'
+        f'{_UNCOPIED}_lacking=$(uncopied {quote(directory)} {quote(copy)}) && [ "$_lacking" = 0 ] ||\n'
         "  { echo images were pushed since the copy: copy them again >&2; back; }\n"
     )
 

@@ -24,7 +24,7 @@ from runbook.facts import HostFacts
 from runbook.facts.files import DirectoryEntries, FileText, HostFile, PathStatus, text_of
 from runbook.facts.users import DeniedPaths, UserName, reader_name
 from runbook.findings import Finding
-from runbook.remote.ssh.shell import quote
+from runbook.remote.ssh.shell import pipeline, quote
 from runbook.remote.ssh.state_directory import state_path
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, entries, is_directory
@@ -37,14 +37,15 @@ _SCRIPTS = ("bin/zkEnv.sh", "bin/zkServer.sh")
 _JAAS, _DROP_INS = "*jaas*.conf", f"{UNIT_FILE}.d"
 _OPTIONS = "-X[A-Za-z0-9:+=._-]+|ZK_SERVER_HEAP=[0-9]+|rootLogger=[A-Z]+"
 """Only options of the virtual machine and the level of the log are noted and shown: other values may be passwords."""
+_FIND_OPTIONS = pipeline("sed 's/#.*//' \"$_file\"", f"grep -aoE -e '{_OPTIONS}' || [ $? = 1 ]", r"tr '\n' ,")
 
 # An incomplete file would show changes that did not happen.
 _NOTE = r"""
 note_files() {{
   for _file in {paths} "$conf"/{jaas} {drop_ins}/*.conf; do
     [ -f "$_file" ] || continue
-    _options=$(sed 's/#.*//' "$_file" | grep -aoE -e '{options}' | tr '\n' ,)
-    echo "started_with=$(sha256sum < "$_file" | cut -c 1-64) $(stat -L -c %.Y "$_file") ,$_options $_file"
+    _options=$({options}) && _sum=$(sha256sum < "$_file") && _time=$(stat -L -c %.Y "$_file") || return
+    echo "started_with=${{_sum%% *}} $_time ,$_options $_file"
   done
 }}
 mkdir -p {state} && (umask 077; note_files > {file}.new) && mv -f {file}.new {file} || rm -f {file}
@@ -60,7 +61,7 @@ def note_files(site: Site) -> str:
     """Return the sh text that writes `started_with` after a start. It needs `process.functions`."""
     paths = shlex.join([*_settings(site), *_scripts(site)])
     return _NOTE.format(
-        paths=paths, jaas=_JAAS, drop_ins=_DROP_INS, options=_OPTIONS, state=state_path(), file=started_with()
+        paths=paths, jaas=_JAAS, drop_ins=_DROP_INS, options=_FIND_OPTIONS, state=state_path(), file=started_with()
     )
 
 

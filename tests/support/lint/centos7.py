@@ -58,6 +58,7 @@ class _Parser:
     commands: list[Command] = field(default_factory=list)
     functions: set[str] = field(default_factory=set)
     heredocs: list[str] = field(default_factory=list)
+    pipes: list[tuple[int, str]] = field(default_factory=list)
 
     def read(self, closing: str = "") -> None:
         """Parse up to `closing` (a parenthesis), or to the end."""
@@ -75,6 +76,8 @@ class _Parser:
             elif char == "#":
                 self.at = self._find("\n")
             elif char in "\n;&|":
+                if char == "|" and "||" not in self.text[self.at - 1 : self.at + 2]:
+                    self.pipes.append((self.at, next((word for word in words if word not in RESERVED), "")))
                 # `in` and `;;` are followed by a pattern, not by a command.
                 pattern = words[:1] == ["case"] or self.text.startswith(";;", self.at) or (pattern and not words)
                 self.at += 2 if self.text.startswith(";;", self.at) else 1
@@ -158,7 +161,7 @@ class _Parser:
             self.at = self._find("))") + 2
         elif self.text.startswith("$(", self.at):
             self.at += 2
-            inner = _Parser(self.text, self.at, self.commands, self.functions)
+            inner = _Parser(self.text, self.at, self.commands, self.functions, pipes=self.pipes)
             inner.nested(")")
             self.at = inner.at
         elif self.text.startswith("${", self.at):
@@ -180,6 +183,17 @@ def commands(script: str) -> tuple[list[Command], set[str]]:
     parser = _Parser(script)
     parser.read()
     return parser.commands, parser.functions
+
+
+def plain_pipes(script: str) -> list[str]:
+    """Return the lines with a pipe that hides a failure: not made by `pipeline`, and not fed by `printf` or `echo`."""
+    parser = _Parser(script)
+    parser.read()
+    return [
+        script[script.rfind("\n", 0, at) + 1 :].partition("\n")[0].strip()
+        for at, feeder in parser.pipes
+        if feeder not in ("printf", "echo") and not script.endswith(("|| echo $? >&7; } ", ">&6; } 7>&1 "), 0, at)
+    ]
 
 
 def without_quotations(script: str) -> str:

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from runbook.remote.ssh.shell import pipeline
 from tests.support.hosts.local import SHELLS
-from tests.support.lint.centos7 import RULES, TABLE, ScriptError, commands, violations
+from tests.support.lint.centos7 import RULES, TABLE, ScriptError, commands, plain_pipes, violations
 from tests.support.lint.scripts_sent import (
     HOSTS_RUN,
     SECRETS,
@@ -184,6 +185,45 @@ def test_centos7_has_all_programs_and_options(scripts: Mapping[str, str]) -> Non
 
 def test_the_frame_is_accepted() -> None:
     assert violations(framed("echo 1")) == []
+
+
+# no failure is hidden
+
+HARMLESS_PIPES = {
+    r"\| grep -q": "a test: after a failure, nothing matches",
+    r"\| base64$|echo end; \}|status \$\?|\$\?\"; \} \| tail|'\^status": "a fact's last line shows any failure",
+    r"\| (head|tail) -n 1\b|\| sed 's/\S*(MainPID|\.\*)=//'": "one value, which is empty after a failure",
+    r"\| awk '(END \{ print \$4 \}')?$": "one value, which is empty after a failure",
+    r"^\} \| docker exec -i|done \| \{$|^_frames <&8": "the reader fails unless its input is whole",
+    r"\| take$|run_yum -C": "a search for original packages, which are otherwise rebuilt",
+    r"damaged=|print NR, \$i|yum clean expire-cache|^changes=": "it only explains a failure",
+    r"head -c 16384$": "the warnings of tar; without their padding, the archive is cut",
+    r"^for container in \$1; do echo": "only the shell feeds it",
+    r"grep \^mesos-|MESOS_SLAVE_ID=\$slave": "a host may have no Docker, and processes end during the search",
+    r"-t runbook 2>/dev/null|grep -o 'record ": "a host has only one of the two logs",
+}
+"""The pipes that need no `pipeline`, as patterns of their lines, and why."""
+COLLECTS = "CollectDiagnostics"
+"""This script takes what it can get from a broken host."""
+
+
+def test_no_pipe_hides_a_failure(scripts: Mapping[str, str]) -> None:
+    lines = {line for name, text in scripts.items() if COLLECTS not in name for line in plain_pipes(text)}
+    unexplained = {line for line in lines if not any(re.search(pattern, line) for pattern in HARMLESS_PIPES)}
+    assert unexplained == set(), "join these commands with `shell.pipeline`"
+    assert [pattern for pattern in HARMLESS_PIPES if not any(re.search(pattern, line) for line in lines)] == []
+
+
+def test_no_here_document_fails_unnoticed(scripts: Mapping[str, str]) -> None:
+    """Its script has `set -e`, or it is the last command, or its status is tested, or a pipe takes it."""
+    unnoticed = re.compile(r"(?m)^_END_\n(?![)}].*\||\s*\Z)")
+    unguarded = {name: re.split(r"(?m)^set -e", text)[0] for name, text in scripts.items() if name != "frame"}
+    assert [name for name, text in unguarded.items() if unnoticed.search(text)] == []
+
+
+def test_the_lint_finds_plain_pipes() -> None:
+    plain = ["a | b", "x=$(a | b)", "{ a; echo; } | b", "echo | a | b"]
+    assert plain_pipes("\n".join([*plain, "a || b", "echo 'a | b' | c", pipeline("a", "b", "c")])) == plain
 
 
 # the lint itself
