@@ -149,6 +149,7 @@ class ConfigurationPart(RestorablePart):
     def _save(self, writer: BackupWriter, hosts: Sequence[HostParameters]) -> dict[str, Any]:
         unknown: list[str] = []
         containers: dict[str, str] = {}
+        unread: dict[str, str] = {}
         unsaved: dict[str, list[str]] = {}
 
         def save_host(host: HostParameters) -> None:
@@ -163,6 +164,8 @@ class ConfigurationPart(RestorablePart):
             if files.containers or files.lack:
                 containers[f"containers of {host.name}"] = files.lack
             unknown.extend(f"{daemon} on {host.name}" for daemon in files.unknown)
+            if files.problem:
+                unread[f"start files of {host.name}"] = files.problem
 
         lacks = _failures(save_host, hosts)
         writer.uncovered += [f"on {first(sorted(on), 5)}: {text}" for text, on in sorted(unsaved.items())]
@@ -171,6 +174,7 @@ class ConfigurationPart(RestorablePart):
         text = _described(len(names), lacks)
         if unknown:
             text += f"; could not determine the start files of {first(sorted(unknown), 5)}"
+        lacks |= unread
         summary = {"text": text, "hosts": names, "holds": sorted({*map(_item, names), *containers} - lacks.keys())}
         return {**summary, "lacks": lacks} if lacks else summary
 

@@ -28,13 +28,14 @@ _KERNEL = ("/proc/", "/sys/")
 class StartFiles:
     """`unknown`: the daemons that could not be read. `containers`: the definition of each daemon's, by its program.
 
-    `lack`: why the definitions are incomplete.
+    `lack`: why the definitions are incomplete. `problem`: why the paths are.
     """
 
     paths: tuple[str, ...] = ()
     unknown: tuple[str, ...] = ()
     containers: Mapping[str, Any] = field(default_factory=dict, repr=False)
     lack: str = ""
+    problem: str = ""
 
 
 def _of_other_init(host: HostFacts, query: LaunchQuery) -> set[str]:
@@ -75,7 +76,8 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
             unknown.append("the registry")
         elif path := _configuration_on_host(registry):
             paths.add(path)
-    return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions, lack)
+    problem = next((launch.problem for launch in launches if launch.problem), "")
+    return StartFiles(tuple(sorted(paths)), tuple(unknown), definitions, lack, problem)
 
 
 def _queries(site: Site, host: HostParameters) -> list[LaunchQuery]:

@@ -141,8 +141,9 @@ def test_start_files_are_saved_and_compared_but_not_written(
     assert plan.notes == (f"node1: {etc}/variables is left alone: not a path of this site's configuration",)
 
     fleet["node1"].program("systemctl", "exit 1")
-    text = saved(part, tmp_path / "other").manifest.parts["configuration"]["text"]
-    assert text == "1 host; could not determine the start files of inherited on node1"
+    summary = saved(part, tmp_path / "other").manifest.parts["configuration"]
+    assert summary["text"] == "1 host; could not determine the start files of inherited on node1"
+    assert (summary["holds"], list(summary["lacks"])) == (["host node1"], ["start files of node1"])
 
 
 @pytest.mark.parametrize("line", ["", "CPUS=$(cat /sys/devices/system/cpu/online)"])
