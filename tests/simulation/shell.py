@@ -122,7 +122,10 @@ def archive(host: Host, script: str) -> bytes:
     if not (listed := re.search(r"(?m)^for p in (.*?); do", script)) or "tar -cf -" not in script:
         raise NotModelled(f"the stream\n{script}")
     roots = tuple(f"/{path.removesuffix('/.')}/" for path in listed[1].split())
-    return _tar(tuple(sorted(item for item in host.files.items() if f"{item[0]}/".startswith(roots))))
+    files = tuple(sorted(item for item in host.files.items() if f"{item[0]}/".startswith(roots)))
+    paths = [*(path.removeprefix("/") for path, _ in files), "/dev/null"]
+    listing = "".join(f"1,0 {path}\0" for path in paths) + "\0"
+    return listing.encode() + _tar(files)
 
 
 @functools.lru_cache(100)
