@@ -198,6 +198,10 @@ class StepFailed(RunbookError):
     """A step failed on one host: its script failed, or the host does not show the desired state afterwards."""
 
 
+class HostDiskFull(StepFailed):
+    """A disk of a host is full. The message names the host and the directory. Trying again there does not help."""
+
+
 class ApplyFailed(ResultError):
     """Steps failed on at least one host. `result` holds the results of all hosts."""
 
@@ -401,6 +405,10 @@ class RecordError(RunbookError):
 
 class BackupError(RunbookError):
     """A backup or bundle cannot be written, found, decrypted or trusted."""
+
+
+class StoreFull(BackupError):
+    """The disk of the backups is full. That concerns every item, so no further one is tried."""
 
 
 class WrongPath(RunbookError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import os
 import shutil
@@ -18,7 +19,7 @@ import msgspec
 
 from runbook._util.decoding import from_builtins, from_json
 from runbook._util.paths import open_regular, read_regular
-from runbook.errors import BackupError
+from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import reported
 from runbook.records.files import sync_directory
 from runbook.store.compression import SAMPLE, compressed, decompressed, is_worthwhile
@@ -228,9 +229,19 @@ def _write_all(handle: int, data: bytes) -> None:
 
 @contextmanager
 def writing(root: Path) -> Iterator[None]:
-    """Turn an OSError into a BackupError, in a block that writes to the store at `root`."""
+    """Turn an OSError into a BackupError, or a StoreFull, in a block that writes to the store at `root`."""
     try:
         yield
+    except RecordError as error:  # of `records.files`, which also writes the small files of a store
+        _raise_if_full(root, error.__cause__)
+        raise
     except OSError as error:
-        hint = "make room or correct the permissions, then run this again: what is stored is not transferred again"
+        _raise_if_full(root, error)
+        hint = "check its disk and its permissions, then run this again: what is stored is not transferred again"
         raise BackupError(f"{root}: cannot be written: {error.strerror}", hint) from error
+
+
+def _raise_if_full(root: Path, error: BaseException | None) -> None:
+    if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+        hint = f"make room on that disk of this machine ({os.uname().nodename}), as with `runbook backup prune`"
+        raise StoreFull(f"{root}: cannot be written: {error.strerror}", f"{hint}, then run this again") from error

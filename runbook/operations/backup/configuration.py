@@ -16,7 +16,7 @@ import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
-from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError
+from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError, StoreFull
 from runbook.events import Note
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, list_script, members
 from runbook.operations.backup.identity import HostIdentity
@@ -326,6 +326,8 @@ def _failures(read: Callable[[HostParameters], None], hosts: Sequence[HostParame
     def attempt(host: HostParameters) -> tuple[str, str] | None:
         try:
             read(host)
+        except StoreFull:
+            raise
         except ARCHIVE_ERRORS as error:
             return _item(host.name), error.message
         return None

@@ -212,7 +212,7 @@ class RestoreRun:
         except GateRefused as error:
             gates = {request.name for request in unapproved}
             ways = [way for gate, way in _BESIDE.items() if gate in gates]
-            error.hint = "; or ".join(filter(None, [*ways, error.hint]))
+            error.hint = "; or ".join(filter(None, [*self.undo.hints(), *ways, error.hint]))
             raise
         for request in unapproved:
             self._approved |= request.consequences

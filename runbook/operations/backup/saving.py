@@ -13,7 +13,7 @@ from pydantic import StrictBool
 
 from runbook._util.wording import first, plural, size
 from runbook.chapter import section
-from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed
+from runbook.errors import BackupError, LockHeld, LockUnavailable, RecordError, RunbookError, StepFailed, StoreFull
 from runbook.events import Note, emit_note, emit_progress
 from runbook.operations.backup import conclusions, lost_store
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
@@ -87,6 +87,8 @@ def save_parts(
         except FATAL:
             raise
         except RunbookError as error:
+            if isinstance(error, StoreFull) and not for_undoing:
+                raise
             writer.failures[name] = mask(error.message)
             if for_undoing:
                 emit_note(Note.warning(f"the copy for undoing lacks the part {name}: {writer.failures[name]}"))

@@ -7,12 +7,13 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pandas as pd
 from msgspec.structs import replace
 
 from runbook._util.wording import first
-from runbook.errors import BackupError, RecordError
+from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import save_parts
@@ -22,7 +23,7 @@ from runbook.operations.backup.undo_order import DATABASE, SavedRun, UndoOrder
 from runbook.remote.changing import record_standing
 from runbook.remote.gates.request import GateRequest
 from runbook.site import Site
-from runbook.store import Backup, Recipients, Store
+from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.attempts import FORMAT, ItemChange, RestoreAttempt, unfinished_restores
 from runbook.store.manifest import BackupManifest
 
@@ -30,6 +31,7 @@ RESTORE_UNSAVED = "restore-unsaved"
 """The gate before something is overwritten of which no copy could be made."""
 UNTOUCHED = "this run has changed nothing, so do not undo it; to start again, repeat its command"
 _NO_WAY_BACK = "do not undo this run: it has overwritten nothing that it saved"
+_SAVE_TO = "name a directory on another disk with --save-to"
 _MOST_NAMED = 200
 """The number of items in a line of the output. The note in the store has all."""
 
@@ -82,7 +84,8 @@ class Undo:
         self._tried: set[tuple[str, str, str, str]] = set()
         self._unsaved: dict[str, dict[str, str]] = {}  # by part, the reason for each item
         self._copied: dict[str, BackupManifest] = {}
-        self._unwritable: set[Path] = set()
+        self._unwritable: dict[Path, str] = {}  # the reason for each store
+        self._full: dict[str, StoreFull] = {}  # by part, if its last copy found no room
 
     def name_earlier_state(self) -> None:
         """Record what each interrupted run before this one has changed, and where its copies are."""
@@ -158,6 +161,12 @@ class Undo:
         tables = [pd.DataFrame(items.items(), columns=["item", "cause"]) for items in (unreadable, further) if items]
         return [GateRequest(RESTORE_UNSAVED, question, table) for table in tables]
 
+    def hints(self) -> list[str]:
+        """Return how to get the copies that have found no room."""
+        if not self._full:
+            return []
+        return [f"the disk of {self._root} is full: to keep a copy, make room there, or {_SAVE_TO}"]
+
     def save(self, plans: Plans, record: str) -> bool:
         """Save what these plans overwrite, unless this run has tried that. Return whether there was any such thing.
 
@@ -171,7 +180,7 @@ class Undo:
             self._tried.update(_key(part, item) for item in items)
             unsaved = self._unsaved.setdefault(part.name, {})
             if failure := saved.manifest.failures.get(part.name):
-                unsaved |= {f"{item.host}: {item.subject}": failure for item in items}
+                unsaved |= {_place(item): failure for item in items}
             else:
                 unsaved |= saved.manifest.health(part.name).lacks
         if not saved.manifest.parts:
@@ -184,8 +193,12 @@ class Undo:
 
         Raises BackupError if an item fails that was saved before, because no gate has covered its loss.
         """
-        saved = self._write({part: plan}, record)
         unsaved = self._unsaved.get(part.name, {})
+        if part.name in self._full and all(_place(item) in unsaved for item in _overwritten(plan)):
+            return  # a gate has covered their loss, and a write that fails would end the session that holds the locks
+        saved = self._write({part: plan}, record)
+        if full := self._full.get(part.name):
+            raise _unsavable(full)
         covered = {*unsaved, *(item.subject for item in plan.differences if item.unreadable)}
         failure = saved.manifest.failures.get(part.name, "")
         if failure and failure in unsaved.values():
@@ -245,7 +258,7 @@ class Undo:
         path = self._attempt.path(Store(self._root))
         if self._root in self._unwritable and os.path.exists(path):
             message = f"{path} cannot be written, so the restore stops before its next change"
-            raise BackupError(message, "make room there, or name another directory with --save-to")
+            raise BackupError(f"{message}: {self._unwritable[self._root]}", f"make room there, or {_SAVE_TO}")
         self._record_standing()
 
     def end_part(self, part: str) -> None:
@@ -270,11 +283,10 @@ class Undo:
         return bool(names) and set(names) <= set(self._selection.within[part])
 
     def _untried(self, part: RestorablePart, plan: RestorePlan) -> list[Difference]:
-        readable = (item for item in plan.feasible if item.overwrites and not item.unreadable)
-        return [item for item in readable if _key(part, item) not in self._tried]
+        return [item for item in _overwritten(plan) if _key(part, item) not in self._tried]
 
     def _write(self, plans: Plans, record: str) -> Backup:
-        savers = {part.name: partial(part.save_overwritten, plan=plan) for part, plan in plans.items()}
+        savers = {part.name: partial(self._save_part, part, plan) for part, plan in plans.items()}
         recipients = Recipients(self._backup.manifest.recipients)
         try:
             with Store.create(self._root).writer(self._site.name, recipients) as writer:
@@ -283,9 +295,15 @@ class Undo:
                     writer.during_restore = next(iter(changers[0].saved), "")
                 return save_parts(writer, self._site, savers, record, for_undoing=True)
         except BackupError as error:
-            message = f"what the restore overwrites cannot be saved: {error.message}"
-            hint = f"name another directory with --save-to, or {error.hint or 'fix the cause'}"
-            raise BackupError(message, hint) from error
+            raise _unsavable(error) from error
+
+    def _save_part(self, part: RestorablePart, plan: RestorePlan, writer: BackupWriter) -> dict[str, Any]:
+        self._full.pop(part.name, None)
+        try:
+            return part.save_overwritten(writer, plan=plan)
+        except StoreFull as error:
+            self._full[part.name] = error
+            raise
 
     def _keep(self, root: Path, attempt: RestoreAttempt) -> None:
         """Write an attempt. A restore that overwrites nothing must work from a read-only directory too."""
@@ -294,7 +312,7 @@ class Undo:
         try:
             attempt.keep(Store.create(root))
         except (BackupError, RecordError) as error:
-            self._unwritable.add(root)
+            self._unwritable[root] = error.message
             emit_note(Note.warning(f"a later run will not know whether this restore has ended: {error.message}"))
 
 
@@ -319,6 +337,20 @@ class NothingToUndo(Undo):
 
     def end(self) -> None:
         """Earlier runs stay noted."""
+
+
+def _overwritten(plan: RestorePlan) -> list[Difference]:
+    """Return the items of a plan that must be saved first, and can be read."""
+    return [item for item in plan.feasible if item.overwrites and not item.unreadable]
+
+
+def _unsavable(error: BackupError) -> BackupError:
+    message = f"what the restore overwrites cannot be saved: {error.message}"
+    return BackupError(message, f"name another directory with --save-to, or {error.hint or 'fix the cause'}")
+
+
+def _place(item: Difference) -> str:
+    return f"{item.host}: {item.subject}"
 
 
 def _key(part: RestorablePart, item: Difference) -> tuple[str, str, str, str]:

@@ -23,6 +23,7 @@ from runbook.remote import trace
 from runbook.remote.executions import recording
 from runbook.remote.ssh import channels
 from runbook.remote.ssh.connection import reason_of
+from runbook.remote.ssh.full_disks import explain_failure
 from runbook.remote.ssh.heartbeat import BEAT, BEATING
 from runbook.remote.ssh.session import EOF_GRACE, SshSession, exclusive_prologue
 from runbook.remote.ssh.shell import Piece, TranscriptReader, compose, new_marker, question
@@ -30,6 +31,8 @@ from runbook.secrets import mask
 
 SILENCE = 300.0
 """Default number of seconds for which a script may transfer nothing and not `beat`."""
+STALL = 10.0
+"""Seconds of silence after which a `Dialogue` looks for the cause, again and again."""
 _START = 60.0
 """Seconds that connecting and sending the script may take, however short the silence is."""
 CHUNK = 1 << 20
@@ -146,10 +149,21 @@ class Dialogue:
     """A running script that answers its input piece by piece. Methods raise what `read_stream` does.
 
     `exclusive`: as in `write_stream`. A cut connection looks to the script like the end of its input.
+    `on_stall` is called after each `STALL` seconds of silence. It may raise an error, which ends the wait.
     """
 
-    def __init__(self, session: SshSession, script: str, label: str, *, silence: float, exclusive: bool) -> None:
+    def __init__(
+        self,
+        session: SshSession,
+        script: str,
+        label: str,
+        *,
+        silence: float,
+        exclusive: bool,
+        on_stall: Callable[[], None] | None = None,
+    ) -> None:
         self._stream = stream = _Stream(session, label, 0, silence)
+        stream.on_stall = on_stall
         self._printed = bytearray()
         prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
         try:
@@ -225,6 +239,8 @@ class _Stream:
     """A running script of one piece (`shell.compose`), whose output is separated from its framing as it arrives."""
 
     _channel: paramiko.Channel
+    on_stall: Callable[[], None] | None = None
+    _stalled = 0.0
 
     def __init__(self, session: SshSession, label: str, total: int, silence: float) -> None:
         self._session, self._label, self._total, self._silence = session, label, total, silence
@@ -308,6 +324,9 @@ class _Stream:
         if idle > self._silence and not self.has_ended:
             message = f"{self.place}: no progress for {duration(self._silence)} after {size(self._done)}"
             raise HostTimeout(message, "check the host (load, disk, a hanging mount), then run again")
+        if self.on_stall and not self.has_ended and min(idle, time.monotonic() - self._stalled) > STALL:
+            self.on_stall()
+            self._stalled = time.monotonic()
         return self._unframed(data)
 
     def _unframed(self, data: bytes) -> bytes:
@@ -385,11 +404,13 @@ class _Stream:
             self._channel.status_event.wait(self._silence)
             if self._channel.exit_status == -1:
                 raise self._cut("the script ended without an exit status")
-            raise self._session.broken_off(self._channel.exit_status & 0xFF, transcript)
+            error = self._session.broken_off(self._channel.exit_status & 0xFF, transcript)
+            raise explain_failure(self._session, error) or error
         self._status = frame.status
         if frame.status:
             message = mask(frame.err.strip())[-2000:] or "no message"
-            raise StepFailed(f"{self.place}: exit status {frame.status}: {message}")
+            error = StepFailed(f"{self.place}: exit status {frame.status}: {message}")
+            raise explain_failure(self._session, error) or error
 
     @property
     def place(self) -> str:

@@ -14,9 +14,10 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from runbook._util.concurrency import poll
-from runbook.errors import NotReady, StepFailed
+from runbook.errors import HostDiskFull, NotReady, StepFailed
 from runbook.remote.executions.execution import Language
 from runbook.remote.executions.recording import NewExecution
+from runbook.remote.ssh.full_disks import DOCKER_ROOT, NO_SPACE, explain_failure, find_full_disk, require_room
 from runbook.remote.ssh.streams import Dialogue
 from runbook.secrets import mask
 from runbook.services.mysql.client import CONNECT_TIMEOUT
@@ -32,6 +33,8 @@ RESTART = 300.0
 DEADLOCK = 1213
 LOCKED = (1205, DEADLOCK)
 LOST = (2006, 2013)
+_WRITE_FAILED = (3, 1004, 1005, 1021, 1026, 1030, 1114, 1180, 1598, 3675)
+"""The errors that a full disk causes. Most have other causes too, such as the size limit of a MEMORY table."""
 
 _OPTIONS = (
     *("--batch", "--skip-column-names", "--quick", "--unbuffered", "--skip-reconnect"),
@@ -106,6 +109,9 @@ class SqlConsole:
     find: returns the server. It is called again after a crash, which gives the server another container.
     changes: wait for other scripts that change the host, such as that of an interrupted run.
     whole_requests: a request that arrives in part is not executed at all. Too slow for rows.
+
+    If a statement fails because a disk is full, the caller can still tidy up: the block ends with HostDiskFull, even if
+    the SqlFailed was handled. If the server waits for space, or cannot start without it, methods raise HostDiskFull.
     """
 
     is_pinned = False
@@ -123,12 +129,21 @@ class SqlConsole:
         self._dialogue: Dialogue | None = None
         self._pending = bytearray()
         self._is_lost = False
+        self._full: HostDiskFull | None = None
 
     def __enter__(self) -> SqlConsole:
         return self
 
     def __exit__(self, *error: object) -> None:
         self.close()
+        if error[1] is None or isinstance(error[1], SqlFailed):
+            self.raise_if_full()
+
+    def raise_if_full(self) -> None:
+        """Raise HostDiskFull if a statement has failed for lack of space since the last call."""
+        full, self._full = self._full, None
+        if full:
+            raise full
 
     def close(self) -> None:
         """End the session, with its transaction and its locks."""
@@ -201,14 +216,25 @@ class SqlConsole:
                 self.server = self._find()
             script = console_script(self.server, self._marker, whole_requests=self._whole_requests)
             session = self.server.session
-            self._dialogue = Dialogue(session, script, self._label, silence=SILENCE, exclusive=self._changes)
+            on_stall = self._require_room if self._changes else None  # a long query works on a full disk too
+            self._dialogue = Dialogue(
+                session, script, self._label, silence=SILENCE, exclusive=self._changes, on_stall=on_stall
+            )
             self._pending = bytearray(b"\n")
             login = f"{self.server.account.password.reveal()}\n{SETTINGS}{_SESSION.format(LOCK_WAIT)}"
             list(self._exchange([encoded(login)]))
         except (SqlFailed, NotReady) as error:
+            self.raise_if_full()
+            if self._is_lost:
+                require_room(self.server.session, [self.server.directory], error.message)
             return error.message
         self._is_lost = False
         return ""
+
+    def _require_room(self) -> None:
+        """With MyISAM, Aria and the binary log, a write to a full disk does not fail: it waits without a limit."""
+        cause = f"{self._label}: MySQL does not answer, and may finish the statement when there is room"
+        require_room(self.server.session, [self.server.directory], cause)
 
     def _exchange(self, statements: Iterable[bytes]) -> Iterator[bytes]:
         dialogue = self._dialogue
@@ -246,7 +272,13 @@ class SqlConsole:
         # A server that crashes ends its container, and so the client, which may print nothing.
         number, message = (int(match[1]), match[2]) if match else (LOST[-1], text or "the client has exited")
         self._is_lost |= number in LOST
-        return SqlFailed(f"{self.server.session.name}: {self._label}", number, message)
+        session = self.server.session
+        error = SqlFailed(f"{session.name}: {self._label}", number, message)
+        if not match:  # the message is Docker's or the shell's
+            self._full = self._full or explain_failure(session, error)
+        elif number in _WRITE_FAILED or NO_SPACE.search(error.reason):  # temporary files are on Docker's disk
+            self._full = self._full or find_full_disk(session, error.message, [self.server.directory, DOCKER_ROOT])
+        return error
 
 
 def _with_end(chunks: Iterable[bytes], end: bytes) -> Iterator[bytes]:

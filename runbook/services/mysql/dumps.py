@@ -12,14 +12,16 @@ from dataclasses import dataclass, field
 
 from runbook._util.wording import plural
 from runbook.errors import HostUnreachable, NotReady
+from runbook.facts.containers import ContainerDetails, mounted_path
 from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.full_disks import DOCKER_ROOT
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import heredoc, quote
 from runbook.remote.ssh.streams import read_stream, write_stream
 from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost
 from runbook.services.mysql.items import SqlItem, encoded
-from runbook.services.mysql.steps import data_host
+from runbook.services.mysql.steps import DATA, data_host
 
 CLIENT = ("mysql", "mariadb")
 
@@ -34,15 +36,25 @@ exec "$program" --no-defaults --protocol=TCP --host=127.0.0.1 --default-characte
 """
 
 
+def find_data_directory(container: ContainerDetails | None) -> str:
+    """Return the directory of the host that has a server's data. Without a volume, that is Docker's own."""
+    mounts = container.mounts if container else {}
+    return mounted_path(mounts, DATA) or DOCKER_ROOT
+
+
 @dataclass(frozen=True)
 class ContainedServer:
-    """The server in a container. `port` is the one inside it. Methods raise StepFailed and HostUnreachable."""
+    """The server in a container. `port` is the one inside it. Methods raise StepFailed and HostUnreachable.
+
+    `directory`: where the host keeps its data.
+    """
 
     session: SshSession
     container: str
     port: int
     account: Account
     is_scratch: bool = field(default=False, kw_only=True)
+    directory: str = field(default=DOCKER_ROOT, kw_only=True)
 
     @classmethod
     def of(cls, hosts: Hosts) -> ContainedServer:
@@ -58,7 +70,9 @@ class ContainedServer:
         if len(running) != 1:
             message = f"{name}: {plural(len(running), 'container')} of {site.mysql.app} running, expected 1"
             raise NotReady(message, "roll out chapter 6, or read its diagnosis")
-        return cls(hosts.session(name), running[0].id, site.mysql.container_port, Account.root(site))
+        [container], port = running, site.mysql.container_port
+        directory = find_data_directory(container.details)
+        return cls(hosts.session(name), container.id, port, Account.root(site), directory=directory)
 
     def ping(self) -> None:
         """Log in once."""

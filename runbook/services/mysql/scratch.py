@@ -9,15 +9,16 @@ from functools import partial
 
 from runbook._util.concurrency import poll
 from runbook._util.wording import size
-from runbook.errors import NotReady, StepFailed
+from runbook.errors import HostDiskFull, NotReady, StepFailed
 from runbook.facts import Found
 from runbook.facts.containers import ContainerLog, InspectedContainer
 from runbook.remote.hosts import Hosts
+from runbook.remote.ssh.full_disks import NO_SPACE, find_full_disk, require_room
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import serving
 from runbook.secrets import Secret, mask
 from runbook.services.mysql.client import Account
-from runbook.services.mysql.dumps import ContainedServer
+from runbook.services.mysql.dumps import ContainedServer, find_data_directory
 from runbook.services.mysql.steps import DATA, data_host
 from runbook.site import Site
 
@@ -60,8 +61,9 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
     """
     host, password = data_host(hosts.site).name, Secret(secrets.token_hex(16))
     session = hosts.session(host)
-    server = ContainedServer(session, NAME, _PORT, Account("root", password), is_scratch=True)
     with serving(session, serve_script(hosts.site, password), f"run {NAME}"):
+        directory = find_data_directory(hosts.reading(host).value(InspectedContainer(NAME)))
+        server = ContainedServer(session, NAME, _PORT, Account("root", password), is_scratch=True, directory=directory)
         if problem := poll(
             partial(_problem, server, hosts, host), until=lambda text: not text, seconds=START_TIMEOUT, interval=1
         ):
@@ -69,20 +71,25 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
         free = server.free_bytes(DATA)
         if free < room:
             message = f"{host}: {NAME} may need {size(room)}, and Docker's disk has {size(free)} free"
-            raise NotReady(message, "make room there")
+            raise NotReady(message, f"make room on that disk of {host}, which has {directory}")
         yield server
 
 
 def _problem(server: ContainedServer, hosts: Hosts, name: str) -> str:
-    """Return why the server does not answer yet; empty if it does. Raises NotReady if its container has ended."""
+    """Return why the server does not answer yet; empty if it does. Raises NotReady and HostDiskFull."""
     try:
         server.ping()
+    except HostDiskFull:
+        raise
     except StepFailed as error:
         host = hosts.reading(name)
         container = host.value(InspectedContainer(NAME))
         if container is None or not container.is_running:
-            last = host[ContainerLog(NAME, 5)]
-            log = "\n".join(last.value.lines) if isinstance(last, Found) else ""
-            raise NotReady(f"{NAME} has exited:\n{mask(log)}", "check the memory and the disk of the host") from error
+            last = host[ContainerLog(NAME, 100)]
+            lines = last.value.lines if isinstance(last, Found) else ()
+            log = "\n".join([line for line in lines if NO_SPACE.search(line)][:1] or lines[-5:])
+            exited = NotReady(f"{NAME} has exited:\n{mask(log)}", "check the memory and the disk of the host")
+            raise find_full_disk(server.session, exited.message, [server.directory]) or exited from error
+        require_room(server.session, [server.directory], f"{NAME} does not start")
         return error.message
     return ""

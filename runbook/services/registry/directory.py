@@ -13,13 +13,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from runbook.errors import BecomeFailed, HostUnreachable, StepFailed, UnexpectedAnswer
+from runbook.errors import BecomeFailed, HostUnreachable, ServiceError, StepFailed, UnexpectedAnswer
 from runbook.events import emit_progress
 from runbook.remote.hosts import Hosts
 from runbook.remote.probes import values
+from runbook.remote.ssh.full_disks import find_full_disk
 from runbook.remote.ssh.session import SshSession
 from runbook.remote.ssh.shell import pipeline, quote
 from runbook.remote.ssh.streams import read_stream, write_stream
+from runbook.services.common.http.client import Answer
 from runbook.services.registry.client import Registry
 from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.services.registry.names import digest_name
@@ -159,7 +161,15 @@ class StorageDirectory:
 
     def write(self, digest: str, chunks: Iterable[bytes]) -> None:
         """Replace or create the file of a blob, atomically. Raises HostUnreachable and StepFailed."""
-        write_stream(self._session, self.write_script(digest), chunks, f"repair blob {digest[:19]}")
+        write_stream(self._session, self.write_script(digest), chunks, f"repair blob {digest[:19]} in {self._root}")
+
+    def raise_if_full(self, error: ServiceError) -> None:
+        """Raise HostDiskFull if the registry has failed a request because its disk is full."""
+        if not (isinstance(error.answer, Answer) and error.answer.status == 500):
+            return
+        directory = self._known.directory if self._known else None
+        if full := find_full_disk(self._session, error.message, [directory] if directory else []):
+            raise full from error
 
     def restart_registry(self) -> None:
         """Restart the registry's container, which empties its cache. Raises HostUnreachable and StepFailed."""

@@ -59,6 +59,7 @@ from runbook.remote.hosts import Hosts
 from runbook.remote.modes import Mode
 from runbook.remote.probes import timed
 from runbook.remote.ssh import relay
+from runbook.remote.ssh.full_disks import measure_script
 from runbook.remote.ssh.heartbeat import BEATING
 from runbook.remote.ssh.login import Login
 from runbook.remote.ssh.session import exclusive_prologue
@@ -523,6 +524,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "session of MySQL": console_script(server, "0", whole_requests=True),
         "scratch MySQL": mysql_scratch.serve_script(site, Secret("secret")),
         "free space of MySQL": server.free_script("/var/lib/mysql"),
+        "free space of directories": measure_script(["/tmp", "/a b"]),
         "copy of the registry": "back() { exit 1; }\n" + compare_script("/old", "/new"),
         "files of the registry": StorageDirectory(Hosts(site, ()), REGISTRY).list_script(),
         "hashes of blobs": StorageDirectory(Hosts(site, ()), REGISTRY).hash_script([f"sha256:{'a' * 64}"]),

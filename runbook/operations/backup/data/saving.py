@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from runbook._util.wording import first
-from runbook.errors import HostTimeout, HostUnreachable
+from runbook.errors import HostTimeout, HostUnreachable, StoreFull
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, is_log
 from runbook.operations.backup.data.directory import AppDirectory, objection_to
 from runbook.remote.hosts import Hosts
@@ -65,6 +65,8 @@ class DataSurvey:
         for directory in self.directories:
             try:
                 sizes[directory.item], messages = self._add(writer, directory)
+            except StoreFull:
+                raise
             except ARCHIVE_ERRORS as error:
                 self.lacks[directory.item] = error.message
                 continue

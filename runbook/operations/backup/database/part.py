@@ -184,7 +184,8 @@ class DatabasePart(RestorablePart):
             left = sum(taken for item, taken in table_sizes(console).items() if item.database.startswith(STAGING))
             free = console.server.free_bytes(directory) + left
         needed = _room(saved, plan.created, is_logged=is_logged == "1")
-        text = f"{console.server.session.name}: about {size(needed)} needed, {size(free)} free"
+        server = console.server
+        text = f"{server.session.name}: about {size(needed)} needed, {size(free)} free in {server.directory}"
         hint = "make room there, or restore a few tables at a time with --tables"
         return CheckOutcome(free >= needed, text, hint=hint, final=True)
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from runbook._util.decoding import from_builtins
 from runbook._util.wording import first
-from runbook.errors import BackupError, StepFailed
+from runbook.errors import BackupError, HostDiskFull, StepFailed
 from runbook.events import Note
 from runbook.services.mysql.accounts import Accounts
 from runbook.services.mysql.console import SqlConsole, SqlFailed
@@ -163,6 +163,8 @@ class _SavedDump(SavedDatabase):
         self._server_sums[state.item] = row_sum(console, state.item, state.columns)
         try:
             dumped = DumpContents(console.server.dump(state.item), state.item.database).items.get(state.item)
+        except HostDiskFull:
+            raise
         except StepFailed as error:
             raise SqlFailed(str(state.item), 0, error.message) from error
         if dumped is None or dumped.total is None:

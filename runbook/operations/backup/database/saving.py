@@ -204,7 +204,8 @@ class DatabaseSaver:
         return True
 
     def _note_failure(self, table: SqlItem, error: SqlFailed) -> None:
-        """Spend a retry on a table that has failed, or leave it out of the next try."""
+        """Spend a retry on a table that has failed, or leave it out of the next try. Raises HostDiskFull."""
+        self._console.raise_if_full()
         if error.number not in _TRANSIENT or not self._retries:
             self._problems[table] = error.reason
         elif error.number in LOST:  # the table may crash the server, so it gets only one more try

@@ -48,7 +48,10 @@ class Staging:
 
 
 def load_table(loader: SqlConsole, saved: SavedDatabase, state: ItemState, aside: SqlItem) -> str:
-    """Load a table as `aside`, without foreign keys. If it is not as saved, drop it, and return what was wrong."""
+    """Load a table as `aside`, without foreign keys. If it is not as saved, drop it, and return what was wrong.
+
+    Raises HostDiskFull, because no further table would fit.
+    """
     database = identifier(aside.database)
     head = f"CREATE DATABASE IF NOT EXISTS {database};\nUSE {database};\n{aside.drop}"
     head += f"{state.without_foreign_keys};\n"
@@ -62,6 +65,7 @@ def load_table(loader: SqlConsole, saved: SavedDatabase, state: ItemState, aside
         reason = error.reason
     if reason:
         loader.attempt(aside.drop)
+        loader.raise_if_full()
     return reason
 
 

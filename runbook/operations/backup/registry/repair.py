@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import groupby
 
-from runbook.errors import ServiceError, StepFailed, UnexpectedAnswer
+from runbook.errors import HostDiskFull, ServiceError, StepFailed, UnexpectedAnswer
 from runbook.events import reported
 from runbook.operations.backup.registry.drift import ImageDrift, RegistryComparison
 from runbook.operations.backup.registry.entries import SavedRegistry, progress
@@ -24,7 +24,7 @@ _HINT = "check the registry's log and disk, restart its container, and restore a
 class RegistryRepair:
     """One restore of images. `failures` has the reason for each image that failed alone.
 
-    The methods raise ServiceError if the whole registry fails, HostUnreachable and BackupError.
+    The methods raise ServiceError if the whole registry fails, HostDiskFull, HostUnreachable and BackupError.
     """
 
     def __init__(
@@ -55,7 +55,10 @@ class RegistryRepair:
             for image in members:
                 try:
                     action(image)
+                except HostDiskFull:
+                    raise
                 except ServiceError as error:
+                    self._directory.raise_if_full(error)
                     self.failures[image.name] = f"{own_failure(self._registry, error)}; {_hint(image)}"
                 except StepFailed as error:
                     self.failures[image.name] = f"{error.message}; {error.hint or _HINT}"

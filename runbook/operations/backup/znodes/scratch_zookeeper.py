@@ -20,6 +20,7 @@ from runbook.errors import ServiceError, StepFailed
 from runbook.facts.processes import ProcessDetails
 from runbook.remote.hosts import Hosts
 from runbook.remote.ssh import routes
+from runbook.remote.ssh.full_disks import DOCKER_ROOT, writing_to
 from runbook.remote.ssh.routed_kazoo import KazooClient
 from runbook.remote.ssh.shell import quote
 from runbook.remote.ssh.streams import serving
@@ -124,7 +125,8 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
     """
     port, label = random.choice(PORTS), "a scratch ZooKeeper"
     connect = partial(routes.open_on_loopback, host, port)
-    with serving(hosts.session(host.name), _script(hosts, host, port), label):
+    session = hosts.session(host.name)
+    with serving(session, _script(hosts, host, port), label), writing_to(session, ["/var/tmp", DOCKER_ROOT]):
         if not poll(partial(_serves, host, port), seconds=START):
             raise StepFailed(f"{host.name}: {label} does not serve after {START:g} s", "check the load of the host")
         identities = {("digest", digest.reveal()) for digest in digests_of(hosts.site)}

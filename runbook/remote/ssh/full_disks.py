@@ -1,0 +1,120 @@
+"""Recognise that something failed on a host because a disk is full, and name the directory.
+
+Programs often name no path, or report only a later error. So the host is asked. Source: stat(1) of coreutils 8.22.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from runbook._util.wording import size
+from runbook.errors import BecomeFailed, HostDiskFull, HostUnreachable, RunbookError, ServiceError, StepFailed
+from runbook.remote.ssh.session import SshSession
+from runbook.remote.ssh.shell import Piece, quote
+from runbook.remote.ssh.state_directory import state_path
+
+DOCKER_ROOT = "/var/lib/docker"
+NO_SPACE = re.compile(r'(?i)no space left on device|disk quota exceeded|insufficient space|"Err":28\b')
+"""ENOSPC and EDQUOT in the words of the C library, of yum, and of a registry."""
+
+_NEARLY_FULL = 64 << 20
+"""Bytes that may be free after a write has failed: InnoDB asks for that much at once."""
+_FULL = 1 << 20
+_TIMEOUT = 15.0
+_PATH = re.compile(r"(?<![\w./])/(?!(?:bin|dev|proc|sbin|usr/s?bin)/)\w[\w.+@/-]*")
+"""An absolute path in a message, unless it is that of a program or a device."""
+_MEASURE = """\
+for path in {paths}; do
+  while [ ! -d "$path" ]; do path=$(dirname "$path"); done
+  stat -f -c '%S %b %a %c %d %n' "$path"
+done
+"""
+
+
+@dataclass(frozen=True)
+class _Room:
+    """The file system of a directory. Sizes are in bytes."""
+
+    directory: str
+    total: int
+    free: int
+    lacks_inodes: bool
+
+    def is_below(self, least: int) -> bool:
+        """Return whether it has no inode left, or fewer than `least` bytes and less than a quarter of its size."""
+        return self.lacks_inodes or self.free < min(least, self.total / 4)
+
+    def __str__(self) -> str:
+        return f"{self.directory} ({'no inode' if self.lacks_inodes else size(self.free)} free)"
+
+
+def measure_script(paths: Sequence[str]) -> str:
+    """Return the sh text that measures the file system of each path, or of its nearest parent that is a directory."""
+    return _MEASURE.format(paths=" ".join(map(quote, paths)))
+
+
+def require_room(session: SshSession, directories: Sequence[str], cause: str) -> None:
+    """Raise HostDiskFull if nothing can be written to one of the directories. For what waits instead of failing."""
+    if full := [room for room in _measure(session, directories) if room.is_below(_FULL)]:
+        raise _name_disk(session, full, cause)
+
+
+def find_full_disk(session: SshSession, cause: str, directories: Sequence[str]) -> HostDiskFull | None:
+    """Return the error for a failed write to `directories`, if its `cause` or the host shows that a disk is full."""
+    rooms = _measure(session, directories)
+    if full := [room for room in rooms if room.is_below(_NEARLY_FULL)]:
+        return _name_disk(session, full, cause)
+    if NO_SPACE.search(cause):  # what did not fit has been removed
+        return _name_disk(session, rooms, cause)
+    return None
+
+
+def explain_failure(session: SshSession, error: RunbookError) -> HostDiskFull | None:
+    """Return what replaces the error of any script, if its message is about a lack of space."""
+    if not NO_SPACE.search(error.message):
+        return None
+    named = _measure(session, _PATH.findall(error.message))
+    usual = _measure(session, ("/tmp", "/var/tmp", state_path(), DOCKER_ROOT))
+    full = [room for room in (*named, *usual) if room.is_below(_NEARLY_FULL)]
+    return _name_disk(session, full or named or usual, error.message)
+
+
+@contextmanager
+def writing_to(session: SshSession, directories: Sequence[str]) -> Iterator[None]:
+    """Replace the error of a block in which a server writes to `directories`, if a full disk explains it."""
+    try:
+        yield
+    except (ServiceError, StepFailed) as error:
+        if not isinstance(error, HostDiskFull) and (full := find_full_disk(session, error.message, directories)):
+            raise full from error
+        raise
+
+
+def _measure(session: SshSession, paths: Sequence[str]) -> list[_Room]:
+    """Return nothing if the host does not answer: the caller has an error of its own to report."""
+    if not paths:
+        return []
+    try:
+        transcript = session.execute([Piece("0", measure_script(paths))], time.monotonic() + _TIMEOUT)
+    except (BecomeFailed, HostUnreachable, StepFailed):
+        return []
+    rooms = []
+    for *numbers, directory in re.findall(r"(?m)^(\d+) (\d+) (\d+) (\d+) (\d+) (.+)$", transcript.frames["0"].out):
+        block, total, free, inodes, free_inodes = map(int, numbers)
+        rooms.append(_Room(directory, total * block, free * block, inodes > 0 and free_inodes == 0))
+    return rooms
+
+
+def _name_disk(session: SshSession, rooms: Sequence[_Room], cause: str) -> HostDiskFull:
+    """Return the error for the fullest of these directories."""
+    host, cause = session.name, cause.removeprefix(f"{session.name}: ")
+    if not rooms:
+        return HostDiskFull(f"{host}: No space left: {cause}", f"make room on {host} (df -h; df -i), then run again")
+    room = min(rooms, key=lambda room: (not room.lacks_inodes, room.free))
+    command = f"df {'-i' if room.lacks_inodes else '-h'} {quote(room.directory)}"
+    hint = f"make room on that disk of {host} ({command}), then run again"
+    return HostDiskFull(f"{host}: No space left in {room}: {cause}", hint)
