@@ -18,8 +18,11 @@ from runbook.remote.ssh.shell import Piece, quote
 from runbook.remote.ssh.state_directory import state_path
 
 DOCKER_ROOT = "/var/lib/docker"
-NO_SPACE = re.compile(r'(?i)no space left on device|disk quota exceeded|insufficient space|"Err":28\b')
-"""ENOSPC and EDQUOT in the words of the C library, of yum, and of a registry."""
+NO_SPACE = re.compile(
+    r"(?i)no space left on device|disk quota exceeded|wrote only \d+ of \d+ bytes|insufficient space"
+    r'|\berr(?:or|code)?"?[: ]+28\b'
+)
+"""ENOSPC and EDQUOT in the words of the C library, of tar, of yum, of MySQL and of a registry."""
 
 _NEARLY_FULL = 64 << 20
 """Bytes that may be free after a write has failed: InnoDB asks for that much at once."""
@@ -49,7 +52,7 @@ class _Room:
         return self.lacks_inodes or self.free < min(least, self.total / 4)
 
     def __str__(self) -> str:
-        return f"{self.directory} ({'no inode' if self.lacks_inodes else size(self.free)} free)"
+        return f"{self.directory} ({'no inode' if self.lacks_inodes else size(self.free)} free now)"
 
 
 def measure_script(paths: Sequence[str]) -> str:

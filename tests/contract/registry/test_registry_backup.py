@@ -16,7 +16,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 
-from runbook.errors import BackupError, EndpointUnreachable, StepFailed
+from runbook.errors import BackupError, EndpointUnreachable, HostDiskFull, StepFailed
 from runbook.operations.backup.registry.part import RegistryPart, SavedRegistry
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.move_registry.steps import all_tags, tags_of
@@ -200,6 +200,17 @@ def test_empty_registry_gets_every_digest_back(daemon: Daemon, binary: Path, tmp
         assert tags(new) == tags(daemon)
         with registry.blob("team/b", digest(SHARED)) as pieces:
             assert b"".join(pieces) == SHARED
+
+
+def test_full_disk_ends_the_restore(daemon: Daemon, binary: Path, tmp_path: Path) -> None:
+    backup = saved(part(daemon), tmp_path / "store")
+    new = Daemon(binary, tmp_path / "new", daemon.stack)
+    for repository in ("a", "team/b"):
+        (new.storage / "repositories" / repository).mkdir(parents=True)
+        (new.storage / "repositories" / repository / "_uploads").touch()  # so that each upload fails with status 500
+    new.program("stat", 'echo "1000 1000000 0 9 9 $4"')
+    with pytest.raises(HostDiskFull, match=f"node1: No space left in {new.directory}/data "):
+        restored(part(new), backup)
 
 
 def test_second_backup_transfers_only_new_blobs(

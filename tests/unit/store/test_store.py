@@ -15,7 +15,7 @@ import pytest
 
 from runbook._util.wording import size
 from runbook.cli.common import showing_progress
-from runbook.errors import BackupError, ConnectionCut
+from runbook.errors import BackupError, ConnectionCut, StoreFull
 from runbook.store import Backup, Identities, Recipients, Store, blobs
 
 CONTENT = b"a row of the database\n" * 200_000
@@ -108,9 +108,22 @@ def test_a_full_disk_is_named(
 
     earlier = save(store, recipients, b"earlier")
     monkeypatch.setattr(blobs, "_write_all", full)
-    with pytest.raises(BackupError, match="No space left"):
+    with pytest.raises(StoreFull, match="No space left"):
         save(store, recipients, content)
     assert (store.ids(), earlier.faults()) == ([earlier.id], {})
+
+
+def test_a_disk_without_room_for_the_manifest_is_full(
+    store: Store, recipients: Recipients, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(handle: int) -> None:
+        raise OSError(errno.EDQUOT, os.strerror(errno.EDQUOT))
+
+    with store.writer("test", recipients) as writer:
+        writer.add("whole", [b"short"])
+        monkeypatch.setattr(os, "fsync", full)
+        with pytest.raises(StoreFull, match="quota exceeded"):
+            writer.finish()
 
 
 def test_damage_is_found_with_and_without_a_key_before_the_last_chunk(store: Store, recipients: Recipients) -> None:

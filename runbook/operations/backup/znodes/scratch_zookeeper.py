@@ -148,9 +148,14 @@ def scratch_zookeeper(hosts: Hosts, host: HostParameters) -> Iterator[KazooClien
 def _serves(host: HostParameters, port: int) -> bool:
     """Return whether the server is ready. It listens earlier, and may never answer a session that comes in between.
 
-    Raises the error with which SSH refuses to forward, which kazoo would hide.
+    Raises the error with which SSH refuses to forward, which kazoo would hide, and StepFailed if the server has exited.
     """
-    with closing(routes.open_on_loopback(host, port, SESSION)) as connection:
+    try:
+        connection = routes.open_on_loopback(host, port, SESSION)
+    except ConnectionRefusedError as error:
+        message = f"{host.name}: a scratch ZooKeeper has exited after its start"
+        raise StepFailed(message, "check the memory and the disk of the host") from error
+    with closing(connection):
         connection.settimeout(ANSWER_TIMEOUT)
         try:
             connection.sendall(b"srvr")

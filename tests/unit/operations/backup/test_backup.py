@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import re
 import shutil
 import subprocess
@@ -27,12 +28,13 @@ from runbook.errors import (
     HostUnreachable,
     ParameterError,
     StepFailed,
+    StoreFull,
 )
 from runbook.facts import Unknown
 from runbook.operations.backup import arguments, restoring, saving
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.parameters import ParameterFiles
-from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.restoring import Restore
 from runbook.operations.backup.saving import BackUp, ProveBackup
 from runbook.operations.backup.selection import BackupSelection
@@ -51,6 +53,7 @@ from runbook.rollout.supervision import Supervisor, Terms
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
+from runbook.store.blobs import writing
 from runbook.store.proofs import proofs_of
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import way_back
@@ -420,6 +423,53 @@ def test_what_cannot_be_saved_first_is_a_question(cluster, hook, emitted) -> Non
     restore()
     assert "skipped" not in of_kind(emitted, "step", "status")  # which would make the restore `partial`
     assert cluster == SAVED | {"znodes": "later znodes"}
+
+
+def fill_store() -> None:
+    with writing(Path("backups")):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+
+def test_a_full_store_ends_the_backup_at_its_first_part(cluster) -> None:
+    InMemory.hooks |= {"apps.save": fill_store, "database.save": lambda: pytest.fail("it was tried")}
+    with pytest.raises(StoreFull, match=r"backups: cannot be written: No space left.*\n.*backup prune"):
+        back_up()
+    assert store().ids() == []
+
+
+def test_a_copy_without_room_offers_another_directory(cluster) -> None:
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["database.save"] = fill_store
+    Path("site.yml").write_text(f"{Path('site.yml').read_text()}approvals: [change-app]\n")
+    with pytest.raises(GateRefused, match=r"hint: the disk of backups is full.*--save-to"):
+        restore(yes=False)
+    assert cluster == LATER
+
+
+def save_under_locks(self: InMemory, backup: Backup, plan: RestorePlan, clearance: Clearance) -> None:
+    self.hooks["database.save"] = self.hooks["under locks"]
+    clearance.save(plan)
+    self.restore(backup, plan)
+
+
+def test_a_copy_without_room_is_not_tried_again_once_its_loss_is_approved(cluster, monkeypatch) -> None:
+    back_up()
+    cluster |= LATER
+    monkeypatch.setattr(Database, "restore_in_use", save_under_locks)
+    InMemory.hooks |= {"database.save": fill_store, "under locks": lambda: pytest.fail("it was tried")}
+    restore()
+    assert cluster["database"] == SAVED["database"]
+
+
+def test_a_second_copy_without_room_stops_the_restore(cluster, monkeypatch) -> None:
+    back_up()
+    cluster |= LATER
+    monkeypatch.setattr(Database, "restore_in_use", save_under_locks)
+    InMemory.hooks["under locks"] = fill_store
+    with pytest.raises(BackupError, match=r"No space left on device\n.*--save-to"):
+        restore()
+    assert cluster == LATER
 
 
 def test_a_plan_shows_the_gate_for_what_is_unreadable(cluster, emitted) -> None:
