@@ -68,6 +68,7 @@ def test_only_the_core_creates_pieces() -> None:
         "remote.engine.step_run.StepRun.pieces",
         "remote.engine.step_run.StepRun.probe",
         "remote.hosts.Hosts.run.run_on",
+        "remote.ssh.full_disks._measure",
         "remote.ssh.relay._run",
         "remote.ssh.session.SshSession._sha256_of",
         "remote.ssh.streams._Stream.start",
