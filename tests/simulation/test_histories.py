@@ -9,7 +9,7 @@ import pytest
 
 from . import search
 from .histories import APPLIES, RUNS, History
-from .model import EXITS, SLAVE, ZOOKEEPER
+from .model import EXITS, HANGS, SLAVE, ZOOKEEPER
 from .moves import Command, Edit, HandEdit, Incident, Move, Setup
 from .parameters import Parameters
 from .settings import SETTINGS
@@ -57,6 +57,12 @@ def test_a_deleted_flag_returns_to_what_each_slave_had() -> None:
     history.play(Edit("gc_delay", 0))
     assert history.run(Command())
     assert _read_files(history, "gc_delay") == [None, "9mins", None]
+
+
+def test_deleting_the_line_of_a_value_that_was_not_rolled_back_repairs_the_host() -> None:
+    history = _play("1", Edit("connections", int(HANGS)), Command(no_rollback=True), Edit("connections", 0))
+    assert history.run(Command())
+    assert _read_files(history, "maxClientCnxns") == [None] * 3
 
 
 def test_a_refused_apply_also_takes_back_the_write_of_a_killed_one_below_its_own() -> None:

@@ -212,10 +212,14 @@ class FormerFile(FactStep):
             return None
         if is_drift and before != proved:
             return Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
-        if self.of_record:
-            return Change(f"undo the write of record {self.of_record}", self._read_diff(host, source))
         if before == NO_FILE:
-            return Change("remove the file, which this run created")
+            creator = f"record {self.of_record}" if self.of_record else "this run"
+            return Change(f"remove the file, which {creator} created")
+        if self.of_record:
+            # A secret file has a copy only if its content has stayed, and must not be read.
+            has_same_content = before.split()[0] == after.split()[0]
+            diff = "" if has_same_content else self._read_diff(host, source)
+            return Change(f"undo the write of record {self.of_record}", diff)
         return Change("put the former file back")
 
     def _read_diff(self, host: HostFacts, source: str) -> str:

@@ -142,6 +142,21 @@ class HostUndo:
         """Return the open restart of a step."""
         return next((restart for restart in self.restarts if restart.label == label), None)
 
+    def is_retry(self, label: str, daemon: DaemonReading, record: str) -> bool:
+        """Return whether a restart by `record` continues the open one of a step.
+
+        It does if the record has begun that, or if it only replaces a failed process and brings no new file.
+        """
+        restart = self.restart_by(label)
+        if restart is None or not restart.has_begun:
+            return False
+        if not restart.is_foreign_to(record):
+            return True
+        return daemon.instance in restart.loaded and not self._has_written(record, daemon)
+
+    def _has_written(self, record: str, daemon: DaemonReading) -> bool:
+        return any(not write.is_foreign_to(record) for write in self.read_by(daemon))
+
     def with_restart(self, restart: OpenRestart) -> HostUndo:
         """Return the state with this restart, in the place of an earlier one of its step."""
         by_label = {other.label: other for other in (*self.restarts, restart)}
@@ -163,14 +178,15 @@ class HostUndo:
         """Return the state with the `restart` that a change begins or continues. `former` is the daemon as it is now.
 
         The way back leads to the process that runs now. An earlier entry continues only if no process runs, or if this
-        record has begun it. A restart that follows no write, and needs no way back, changes nothing.
+        is no new change (`is_retry`). A restart that follows no write, and needs no way back, changes nothing.
         """
         daemon, earlier, record = restart.former, self.restart_by(restart.label), restart.record
-        if earlier and earlier.former.instance != daemon.instance:
-            is_own_attempt = earlier.has_begun and not earlier.is_foreign_to(record)
-            if is_own_attempt or not daemon.instance:
-                settings = tuple(sorted({*earlier.former.settings, *daemon.settings}))
-                restart = replace(earlier, former=replace(earlier.former, settings=settings))
+        continues = not daemon.instance or self.is_retry(restart.label, daemon, record)
+        if earlier and continues and earlier.former.instance != daemon.instance:
+            settings = tuple(sorted({*earlier.former.settings, *daemon.settings}))
+            restart = replace(earlier, former=replace(earlier.former, settings=settings))
+            if self._has_written(record, restart.former):
+                restart = replace(restart, record=record)  # a run answers for its own writes without evidence
         writes = self.read_by(restart.former)
         irreversible = restart.irreversible or obstacle(change, (write.irreversible for write in writes))
         if not (earlier or writes or (daemon.instance and (change.keeps_former or irreversible))):

@@ -60,7 +60,8 @@ def reconcile(state: HostUndo, observed: Observation, *, is_healthy: bool) -> Ho
     runs_with_restored_files = not set(restart.loaded.get(now.instance, ())) <= set(paths_of(loaded))
     if not is_healthy or runs_with_restored_files:
         return state.with_restart(replace(restart, has_begun=True)) if loaded else state
-    waiting = OpenRestart(restart.label, now, was_well=True, has_begun=False, record=restart.record)
+    record = next((write.record for write in state.read_by(now) if write not in loaded), restart.record)
+    waiting = OpenRestart(restart.label, now, was_well=True, has_begun=False, record=record)
     return state.with_restart(waiting).with_in_force(loaded)
 
 
@@ -77,8 +78,8 @@ def _select_loaded(
     if not daemon.instance or (restart and restart.former.instance == daemon.instance):
         return []
     writes = _select_writes(state, label, daemon)
-    if not daemon.started:  # a container does not show its start, but one that followed the restart is new
-        return writes if restart else []
+    if not daemon.started:  # a container does not show its start, but a new one follows the writes of its restart
+        return [write for write in writes if restart and not write.is_foreign_to(restart.record)]
     return [write for write in writes if not is_newer(write.files[0])]
 
 

@@ -6,6 +6,7 @@ from dataclasses import fields, replace
 
 import pytest
 
+from runbook.remote.engine.change import Change
 from runbook.remote.engine.former_files import KeptFile, WriteTrace
 from runbook.remote.engine.life_cycle import FormerSetting, HostUndo, OpenRestart, RestartStage, UnprovedWrite
 from runbook.remote.engine.reconciling import Observation, reconcile
@@ -60,8 +61,19 @@ def test_a_write_with_which_a_healthy_process_has_started_is_confirmed(restart):
 
 def test_a_later_write_waits_for_that_process_and_inherits_nothing():
     state = reconciled((FIRST, SECOND), BEGUN, 30, "c")
-    assert (state.writes, state.restarts) == ((SECOND,), (replace(WAITING, former=process(30)),))
+    assert (state.writes, state.restarts) == ((SECOND,), (replace(WAITING, former=process(30), record="second"),))
     assert state.replaced == FIRST.settings
+
+
+def test_a_new_container_has_only_the_writes_of_the_run_that_restarted_it():
+    observed = Observation(LABEL, DaemonReading("a new container", (PATH,)), TRACES, {PATH: "c"})
+    assert reconcile(HostUndo((FIRST, SECOND), (BEGUN,)), observed, is_healthy=True).writes == (SECOND,)
+
+
+@pytest.mark.parametrize(("writes", "record"), [((FIRST,), "first"), ((FIRST, SECOND), "second")])
+def test_a_run_that_writes_for_a_stopped_daemon_takes_over_its_restart(writes, record):
+    start = OpenRestart(LABEL, process(0), record="second")
+    assert HostUndo(writes, (BEGUN,)).with_begun(start, Change("start")).restart_by(LABEL).record == record
 
 
 @pytest.mark.parametrize(("started", "is_healthy"), [(10, True), (0, True), (0, False), (30, False)])

@@ -397,6 +397,43 @@ def test_the_change_of_another_run_stays_without_evidence_against_its_daemon(sho
     assert (shop.running("node1"), shop.path("node1").read_text()) == ("new", "new")
 
 
+def test_a_daemon_that_exits_in_an_outage_keeps_the_change_of_another_run(shop: Shop) -> None:
+    _kill_before_rollback(shop, "exits")
+    with pytest.raises(ApplyFailed, match="nothing shows that this change is the cause"):
+        shop.hosts.rolling(shop.steps("exits"), until=lambda host: CheckOutcome(False, "no leader"), patience=0.0)
+    assert shop.path("node1").read_text() == "exits"
+
+
+def test_the_same_change_again_keeps_the_way_back_of_a_process_that_has_failed(shop: Shop) -> None:
+    _kill_before_rollback(shop, "hangs")
+    assert [(result.host, result.uncertain) for result in _plan(shop, "hangs")] == [("node1", True)] * 2
+    shop.begin_anew()
+    with pytest.raises(CheckFailed, match="node1: rolled back"):
+        shop.roll("hangs")
+    assert (shop.running("node1"), shop.path("node1").read_text()) == ("good", "good")
+
+
+def test_a_call_without_a_check_does_not_confirm_the_restart_of_another_run(shop: Shop) -> None:
+    with at(kill, event="check", name="node1 is back"), pytest.raises(Killed):
+        shop.roll("hangs")
+    shop.begin_anew()
+    assert not shop.hosts.only("node1").apply(shop.steps("hangs"), confirms=False).changed
+    with pytest.raises(CheckFailed, match="node1: rolled back"):
+        shop.roll("hangs")
+
+
+def test_a_plan_shows_the_rollback_of_a_write_that_named_no_daemon(shop: Shop) -> None:
+    shop.hosts.only("node1").apply(lambda host: [shop.file(host, "exits")])
+    (result,) = _plan(shop, "exits")
+    assert (result.host, "+good" in result.diff) == ("node1", True)
+
+
+def test_a_planned_rollback_does_not_show_a_secret_file(shop: Shop) -> None:
+    shop.hosts.only("node1").apply(lambda host: [shop.file(host, "otter-over-sand", "etc/licence", secret=True)])
+    (result,) = _plan(shop, "good")
+    assert (result.summary.startswith("remove the file"), result.diff) == (True, "")
+
+
 def test_a_reviewed_plan_that_lacks_a_rollback_refuses_it(shop: Shop) -> None:
     _kill_before_rollback(shop, "hangs")
     _restart_by_hand(shop, "node1")
